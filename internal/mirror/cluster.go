@@ -194,6 +194,9 @@ type offset struct {
 
 // offsetsAt asks one broker for a bound of some partitions. The result has each of them.
 func (c *cluster) offsetsAt(ctx context.Context, node int32, b bound, places []place) map[place]offset {
+	if len(places) == 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
 	req := kmsg.NewPtrListOffsetsRequest()

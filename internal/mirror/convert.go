@@ -42,9 +42,6 @@ func (c *cursor) verified() bool { return c.next >= c.end }
 // convert returns the batches that continue the copy, given the answer to a fetch of committed records at c.next. They
 // are parts of the answer, which it changes. Those before an error are good.
 func (c *cursor) convert(answer *kmsg.FetchResponseTopicPartition) (batches [][]byte, _ error) {
-	if answer.HighWatermark < c.end {
-		return nil, c.wentBack(answer.HighWatermark)
-	}
 	v := conversion{cursor: c, aborts: answer.AbortedTransactions, aborting: map[int64]bool{}}
 	slices.SortFunc(v.aborts, func(a, b abortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	for rest := answer.RecordBatches; ; {

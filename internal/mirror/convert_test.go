@@ -121,7 +121,6 @@ func TestConvertComparesWithTheCopy(t *testing.T) {
 		"another value":           {answerOf(7, data(t, 3, 0, "a", "x"), marker(5, 1, true), next()), true},
 		"other batches":           {answerOf(7, data(t, 3, 0, "a"), data(t, 4, 0, "b"), marker(5, 1, true), next()), true},
 		"a record for the marker": {answerOf(7, data(t, 3, 0, "a", "b"), data(t, 5, 0, "c"), next()), true},
-		"shorter":                 {answerOf(5, data(t, 3, 0, "a", "b")), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := cursorAt(6, anchor)

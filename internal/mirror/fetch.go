@@ -145,16 +145,17 @@ func (c *copier) fetch(ctx context.Context, node int32, partitions []asked) (byt
 	}
 	answers, err := c.source.fetchAt(ctx, node, req)
 	var outside []place
-	for p, answer := range answers {
-		bytes += len(answer.RecordBatches)
-		if answer.ErrorCode == kerr.OffsetOutOfRange.Code {
-			outside = append(outside, p)
+	for i := range partitions {
+		if answer := answers[partitions[i].place()]; answer != nil {
+			bytes += len(answer.RecordBatches)
+			if partitions[i].cursor.isOutside(answer) {
+				outside = append(outside, partitions[i].place())
+			}
 		}
 	}
-	var starts map[place]offset
-	if len(outside) > 0 { // such an answer does not say where the log starts
-		starts = c.source.offsetsAt(ctx, node, logStart, outside)
-	}
+	// Such an answer does not say where the log starts. And its end may be that of a follower, or of a leader that has just begun.
+	starts := c.source.offsetsAt(ctx, node, logStart, outside)
+	ends := c.source.offsetsAt(ctx, node, highWatermark, outside)
 	buffer, ok := c.reserve(ctx, bytes)
 	if !ok {
 		return bytes
@@ -166,7 +167,7 @@ func (c *copier) fetch(ctx context.Context, node int32, partitions []asked) (byt
 		case err != nil:
 			c.handOver(a, nil, err)
 		case answer != nil: // Kafka leaves all out when it throttles
-			piece, err := c.pieceOf(a, answer, starts[a.place()])
+			piece, err := c.pieceOf(a, answer, starts[a.place()], ends[a.place()])
 			piece.buffer = buffer
 			c.handOver(a, piece, err)
 		}
@@ -186,16 +187,20 @@ func (c *copier) reserve(ctx context.Context, bytes int) (_ *buffer, ok bool) {
 	return b, c.buffer.Acquire(ctx, b.bytes) == nil
 }
 
-// pieceOf turns the answer for a partition into what is to be written, and moves a.cursor. start is where the source's log
-// starts, if the fetch was outside of it.
-func (c *copier) pieceOf(a *asked, answer *kmsg.FetchResponseTopicPartition, start offset) (*piece, error) {
+// isOutside reports whether an answer says that the source's log does not reach the cursor, at either end.
+func (c *cursor) isOutside(answer *kmsg.FetchResponseTopicPartition) bool {
+	return answer.ErrorCode == kerr.OffsetOutOfRange.Code || answer.ErrorCode == 0 && answer.HighWatermark < c.end
+}
+
+// pieceOf turns the answer for a partition into what is to be written, and moves a.cursor. start and end are those of the
+// source's log, if the cursor is outside of it.
+func (c *copier) pieceOf(a *asked, answer *kmsg.FetchResponseTopicPartition, start, end offset) (_ *piece, err error) {
 	next := &piece{partition: a.partition, turn: a.turn}
-	err := c.source.refusal(answer.ErrorCode, nil, "read topic "+a.name)
-	if errors.Is(err, kerr.OffsetOutOfRange) {
-		next.loss, err = a.cursor.skipTo(start, a.number)
+	if a.cursor.isOutside(answer) {
+		next.loss, err = a.cursor.skipTo(start, end, a.number)
 		return next, err
 	}
-	if err != nil {
+	if err := c.source.refusal(answer.ErrorCode, nil, "read topic "+a.name); err != nil {
 		return next, err
 	}
 	next.batches, err = a.cursor.convert(answer)
@@ -207,12 +212,14 @@ func (c *copier) pieceOf(a *asked, answer *kmsg.FetchResponseTopicPartition, sta
 }
 
 // skipTo moves a cursor that is outside of the source's log to its start. The loss is nil if the copy has all before.
-func (c *cursor) skipTo(start offset, partition int32) (loss *mirrorwire.Loss, _ error) {
-	if start.err != nil {
-		return nil, start.err
-	}
-	if start.at <= c.next {
-		return nil, fmt.Errorf("the source ends before offset %d: %w", c.next, errDiverged)
+func (c *cursor) skipTo(start, end offset, partition int32) (loss *mirrorwire.Loss, _ error) {
+	switch err := cmp.Or(start.err, end.err); {
+	case err != nil:
+		return nil, err
+	case end.at < c.end:
+		return nil, c.wentBack(end.at)
+	case start.at <= c.next:
+		return nil, fmt.Errorf("the source does not serve offset %d yet", c.next)
 	}
 	if from := max(c.end, c.next); from < start.at {
 		loss = &mirrorwire.Loss{Partition: partition, From: from, To: start.at}

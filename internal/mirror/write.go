@@ -117,8 +117,14 @@ func (w *writer) next() (pieces []*piece) {
 
 func (w *writer) reportLosses(ctx context.Context, pieces []*piece) {
 	lossy := slices.DeleteFunc(slices.Clone(pieces), func(p *piece) bool { return p.loss == nil })
+	places := make([]place, len(lossy))
+	for i, p := range lossy {
+		places[i] = p.place()
+	}
+	ends := w.target.offsetsAt(ctx, w.node, highWatermark, places)
 	reports := make([]mirrorwire.Report, len(lossy))
 	for i, p := range lossy {
+		p.loss.From = max(p.loss.From, ends[p.place()].at) // another mirror may have copied more than this one knows
 		reports[i] = mirrorwire.Report{ID: p.partition.target, Losses: []mirrorwire.Loss{*p.loss}}
 	}
 	for i, err := range w.target.report(ctx, reports) {

@@ -216,7 +216,7 @@ func TestMirrorReportsWhatItCannotCopy(t *testing.T) {
 	})
 }
 
-// The source is back at the same end when the mirror looks again, with another record.
+// At the second look the source is back at the same end, with another record.
 func TestMirrorStopsWhereTheSourceHasGoneBack(t *testing.T) {
 	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
 		r.source.CreateTopic("orders", 2)
@@ -228,6 +228,9 @@ func TestMirrorStopsWhereTheSourceHasGoneBack(t *testing.T) {
 		stop()
 		restore()
 		r.source.Mend()
+		stop = r.run(r.config())
+		r.awaitText("orders", "the source ends at offset 1, and the copy at 2")
+		stop()
 		must(t, write(r.source.Connect(), t, "orders", 0, "in its place"))
 
 		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "orders")

@@ -42,6 +42,12 @@ go_program() {
   link "$dir/$name" "$2/$name"
 }
 
+# jars SOURCE NAME copies the jars of SOURCE/pom.xml to NAME/lib in the cache.
+jars() {
+  once "$cache/$2" "$(cksum <"$1/pom.xml")" \
+    mvn -q -B -Dstyle.color=never -f "$1/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$cache/$2/lib"
+}
+
 # python_packages REQUIREMENTS DIR makes DIR a virtual environment with these packages.
 python_packages() {
   local dir

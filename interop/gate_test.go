@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// gate is an address of a broker that holds produce requests up while it is shut.
+// gate is an address of a broker that holds produce requests up while it is shut. It also counts fetches.
 type gate struct {
 	listener net.Listener
 	to       atomic.Pointer[string] // nil: the broker does not run yet
@@ -21,6 +21,8 @@ type gate struct {
 		sync.Mutex
 		shut chan struct{} // closed when it is opened; nil: it is open
 		seen chan struct{} // closed at the next produce request; nil: nobody waits for it
+
+		fetches map[net.Conn]int // since the last call of mostFetches
 	}
 }
 
@@ -31,6 +33,7 @@ func newGate(t *testing.T) *gate {
 		t.Fatal(err)
 	}
 	g := &gate{listener: l}
+	g.mu.fetches = map[net.Conn]int{}
 	var pipes sync.WaitGroup
 	pipes.Go(func() {
 		for {
@@ -93,6 +96,23 @@ func (g *gate) produce() {
 	}
 }
 
+func (g *gate) countFetch(client net.Conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.fetches[client]++
+}
+
+// mostFetches returns how many fetches the busiest connection has sent since the last call.
+func (g *gate) mostFetches() (most int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, count := range g.mu.fetches {
+		most = max(most, count)
+	}
+	clear(g.mu.fetches)
+	return most
+}
+
 // pipe connects a client to the broker until one of them ends that.
 func (g *gate) pipe(client net.Conn) {
 	defer client.Close()
@@ -114,8 +134,11 @@ func (g *gate) pipe(client net.Conn) {
 		if _, err := io.ReadFull(client, head[:]); err != nil {
 			return
 		}
-		if binary.BigEndian.Uint16(head[4:]) == uint16(kmsg.Produce) {
+		switch binary.BigEndian.Uint16(head[4:]) {
+		case uint16(kmsg.Produce):
 			g.produce()
+		case uint16(kmsg.Fetch):
+			g.countFetch(client)
 		}
 		if _, err := server.Write(head[:]); err != nil {
 			return

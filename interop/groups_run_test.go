@@ -84,10 +84,16 @@ func (g *groupRun) start(i int) {
 	if p.name == "java" && suite.full {
 		argv = slices.Insert(argv, 1, "-XX:TieredStopAtLevel=1") // it lives for seconds
 	}
+	g.members[i] = startMember(g.t, memberName(i)+" ("+p.name+")", argv, g.events)
+}
+
+// startMember starts a program that prints the events of package group. It does not outlive the test.
+func startMember(t *testing.T, name string, argv []string, events *os.File) *groupMember {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), programTime)
-	m := &groupMember{process: &process{name: memberName(i) + " (" + p.name + ")", done: make(chan error, 1)}, cancel: cancel}
+	m := &groupMember{process: &process{name: name, done: make(chan error, 1)}, cancel: cancel}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Stdout, cmd.Stderr = g.events, &m.stderr
+	cmd.Stdout, cmd.Stderr = events, &m.stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
 	cmd.WaitDelay = 3 * time.Second
 	var err error
@@ -96,7 +102,7 @@ func (g *groupRun) start(i int) {
 	}
 	if err != nil {
 		cancel()
-		g.t.Fatalf("start %s: %v", p.name, err)
+		t.Fatalf("start %s: %v", name, err)
 	}
 	m.process.cmd = cmd
 	ended := make(chan struct{})
@@ -104,11 +110,11 @@ func (g *groupRun) start(i int) {
 		m.process.done <- cmd.Wait()
 		close(ended)
 	}()
-	g.t.Cleanup(func() {
+	t.Cleanup(func() {
 		cancel()
 		<-ended
 	})
-	g.members[i] = m
+	return m
 }
 
 func memberName(i int) string { return "m" + strconv.Itoa(i+1) }

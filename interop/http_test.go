@@ -34,7 +34,12 @@ func httpBroker(t *testing.T, flags ...string) (address string) {
 // startOwn starts a broker that stops with the test.
 func startOwn(t *testing.T, kind broker.Kind) *broker.Broker {
 	t.Helper()
-	b, err := broker.Start(t.Context(), kind, t.TempDir())
+	return startOwnIn(t, kind, t.TempDir())
+}
+
+func startOwnIn(t *testing.T, kind broker.Kind, dir string) *broker.Broker {
+	t.Helper()
+	b, err := broker.Start(t.Context(), kind, dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,9 +28,39 @@ func printedBlock(t *testing.T, language string, addresses ...string) block {
 	return all[i]
 }
 
-// TestMirrorMaker moves from Apache Kafka to three nodes, with the settings and the steps of
-// docs/guides/moving-in.md. All committed records arrive as they were. A group that had finished goes on with
-// the first new record, and one that was behind skips none.
+// mirrorMakerSettings needs the addresses of the old cluster and of the new one.
+const mirrorMakerSettings = `clusters = old, new
+old.bootstrap.servers = %s
+new.bootstrap.servers = %s
+old->new.enabled = true
+
+# Topics keep their names. Records of aborted transactions are left out.
+replication.policy.class = org.apache.kafka.connect.mirror.IdentityReplicationPolicy
+old.consumer.isolation.level = read_committed
+
+# Offsets of consumer groups, as exact and as fresh as possible.
+sync.group.offsets.enabled = true
+offset.lag.max = 0
+new.offset.flush.interval.ms = 5000
+sync.group.offsets.interval.seconds = 5
+emit.checkpoints.interval.seconds = 5
+refresh.groups.interval.seconds = 30
+
+# Write nothing to the old cluster, and copy no ACLs.
+offset-syncs.topic.location = target
+emit.heartbeats.enabled = false
+sync.topic.acls.enabled = false
+
+replication.factor = 3
+checkpoints.topic.replication.factor = 3
+offset-syncs.topic.replication.factor = 3
+config.storage.replication.factor = 3
+offset.storage.replication.factor = 3
+status.storage.replication.factor = 3
+`
+
+// TestMirrorMaker moves from Apache Kafka to three nodes with MirrorMaker 2. All committed records arrive as they were.
+// A group that had finished goes on with the first new record, and one that was behind skips none.
 func TestMirrorMaker(t *testing.T) {
 	if !suite.full {
 		t.Skip("belongs to the full run")
@@ -41,10 +71,7 @@ func TestMirrorMaker(t *testing.T) {
 	}
 	old, moved := startOwn(t, kafka.With(withoutDelay)), startNodes(t, 3, withoutDelay)[0]
 	configs := map[string]*string{"retention.ms": new("-1"), "segment.bytes": new("104857600"), "max.message.bytes": new("2000000")}
-	if _, err := admin(t, old).CreateTopic(t.Context(), orderPartitions, 1, configs, "orders"); err != nil {
-		t.Fatal(err)
-	}
-	settled(t, admin(t, old), "orders")
+	createTopic(t, old, "orders", orderPartitions, configs)
 	writeOrders(t, old, 0, 300, kgo.TryCommit)
 	writeOrders(t, old, 300, 330, kgo.TryAbort) // so that the copy has other offsets
 	writeOrders(t, old, 330, 600, kgo.TryCommit)
@@ -52,10 +79,10 @@ func TestMirrorMaker(t *testing.T) {
 	commitAfter(t, old, "billing", before)
 	commitAfter(t, old, "behind", slices.DeleteFunc(before, func(r *kgo.Record) bool { return orderNumber(r) >= 450 }))
 
-	settings := printedBlock(t, "properties", "old.example:9092", old.Addr, "new.example:9092", moved.Addr)
+	settings := fmt.Sprintf(mirrorMakerSettings, old.Addr, moved.Addr)
 	mirror := startProcess(t, "MirrorMaker", []string{
 		kafka.Java, "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", inCache(t, "kafka-mirror-4.3.1", "lib", "*"),
-		"-Dlog4j2.configurationFile=" + kafka.Log4j2, "org.apache.kafka.connect.mirror.MirrorMaker", written(t, "mirror.properties", settings.text),
+		"-Dlog4j2.configurationFile=" + kafka.Log4j2, "org.apache.kafka.connect.mirror.MirrorMaker", written(t, "mirror.properties", settings),
 	})
 	stop := sync.OnceFunc(func() {
 		if !mirror.hasEnded() {
@@ -120,18 +147,18 @@ func writeOrders(t *testing.T, b *broker.Broker, first, end int, outcome kgo.Tra
 		}
 		records = append(records, r)
 	}
-	if err := cl.BeginTransaction(); err != nil {
+	if err := transact(t.Context(), cl, outcome, records); err != nil {
 		t.Fatal(err)
 	}
-	if err := cl.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
-	if err := cl.EndTransaction(t.Context(), outcome); err != nil {
-		t.Fatal(err)
-	}
-	// Kafka writes the markers after it has answered.
+	awaitMarkers(t, b)
+}
+
+// awaitMarkers waits for the markers of all transactions that were ended. Kafka writes them after it has answered.
+func awaitMarkers(t *testing.T, b *broker.Broker) {
+	t.Helper()
+	adm := admin(t, b)
 	eventually(t, "the transaction does not end", func() string {
-		open, err := kadm.NewClient(cl).ListTransactions(t.Context(), nil, []string{"PrepareCommit", "PrepareAbort"})
+		open, err := adm.ListTransactions(t.Context(), nil, []string{"PrepareCommit", "PrepareAbort"})
 		if err != nil || len(open) > 0 {
 			return fmt.Sprint(open, err)
 		}

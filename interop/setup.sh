@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what the client programs need into the user's cache, with the languages' own package
 # managers, and builds the programs in .work. FANFOLD_TIER=long adds those of the full run.
-# --kafka adds Apache Kafka, the reference broker, and its tools. What is there already stays.
+# --kafka adds the tools of Apache Kafka, the reference broker. What is there already stays.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=.ci/install.sh
@@ -51,12 +51,6 @@ js_programs() {
   cp "$1"/*.mjs "$work/$2/"
 }
 
-# jars SOURCE NAME copies the jars of SOURCE/pom.xml to NAME/lib in the cache.
-jars() {
-  once "$cache/$2" "$(cksum <"$1/pom.xml")" \
-    mvn -q -B -Dstyle.color=never -f "$1/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$cache/$2/lib"
-}
-
 # java_programs SOURCE JARS NAME [FILE...] fetches the jars, and compiles the Java files in SOURCE,
 # and the further ones, to .work/NAME.
 java_programs() {
@@ -76,6 +70,7 @@ link "$cache/$java_jars/lib" "$work/java-lib"
 java_programs clients/connect kafka-connect-4.4.0 connect-classes
 mkdir -p "$work/connect-classes/META-INF/services"
 echo LineSource >"$work/connect-classes/META-INF/services/org.apache.kafka.connect.source.SourceConnector"
+jars broker/kafka kafka-4.4.0
 install_seaweedfs
 go build -o "$work/bin/" ./clients/...
 
@@ -98,6 +93,5 @@ if [ "${FANFOLD_TIER:-}" = long ]; then
   java_programs clients/amqp/spring spring-amqp spring-amqp-classes
 fi
 if [ "${1:-}" = --kafka ]; then
-  jars broker/kafka kafka-4.4.0
   jars broker/tools kafka-tools-4.3.1
 fi

@@ -97,7 +97,7 @@ func brokerKind() (broker.Kind, error) {
 	}
 }
 
-// kafkaKind is Apache Kafka as setup.sh --kafka has put it there.
+// kafkaKind is Apache Kafka as setup.sh has put it there.
 func kafkaKind() (kafka broker.Kafka, err error) {
 	lib, err := kafkaJars("kafka-4.4.0")
 	if err != nil {
@@ -111,7 +111,7 @@ func kafkaKind() (kafka broker.Kafka, err error) {
 	return broker.Kafka{Java: filepath.Join(jdk, "bin", "java"), Log4j2: log4j2, Lib: lib}, err
 }
 
-// kafkaJars is where setup.sh --kafka puts jars.
+// kafkaJars is where setup.sh puts jars.
 func kafkaJars(name string) (lib string, err error) {
 	cache, err := os.UserCacheDir()
 	return filepath.Join(cache, "fanfold", name, "lib"), err

@@ -17,6 +17,7 @@ type Kafka struct {
 	Lib    string // folder of the jars
 	Log4j2 string // a log4j2 configuration file
 
+	Flags    []string // more of them, for Java
 	Settings map[string]string
 }
 
@@ -72,8 +73,8 @@ func (k Kafka) Command(dir string, _ int) *exec.Cmd {
 func (k Kafka) properties(dir string) string { return filepath.Join(dir, "server.properties") }
 
 func (k Kafka) java(ctx context.Context, main string, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, k.Java, append([]string{
+	return exec.CommandContext(ctx, k.Java, slices.Concat(k.Flags, []string{
 		"-Xmx512m", "-XX:+UseG1GC", "-cp", filepath.Join(k.Lib, "*"),
 		"-Dlog4j2.configurationFile=" + k.Log4j2, main,
-	}, args...)...)
+	}, args)...)
 }

@@ -26,7 +26,8 @@
 //	    ends, the member commits, leaves and prints so. A line "describe" on it
 //	    asks for the group by the client's own admin API.
 //
-// Each takes --set NAME=VALUE, any number of times: settings of that client.
+// Each takes --set NAME=VALUE, any number of times: settings of that client. All members
+// know max.partition.fetch.bytes and isolation.level, by Java's names.
 // A records file holds lines of tab-separated fields: [offset,] partition,
 // timestamp in milliseconds, key, value, headers. Bytes are base64, null is
 // "-", headers are name=value pairs, both base64, joined with ";".
@@ -75,6 +76,22 @@ type Options struct {
 	Session   time.Duration
 	Heartbeat time.Duration
 }
+
+// FetchBytes is the setting max.partition.fetch.bytes, or else the library's default.
+func (o Options) FetchBytes(usual int32) int32 {
+	text, ok := o.Set["max.partition.fetch.bytes"]
+	if !ok {
+		return usual
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	if err != nil {
+		fail(fmt.Errorf("max.partition.fetch.bytes: %w", err))
+	}
+	return int32(n)
+}
+
+// ReadsCommitted reports whether the setting isolation.level is read_committed.
+func (o Options) ReadsCommitted() bool { return o.Set["isolation.level"] == "read_committed" }
 
 type flags struct {
 	Options

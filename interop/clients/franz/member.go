@@ -32,6 +32,10 @@ func (client) Join(ctx context.Context, o driver.Options, m *driver.Member) erro
 	if err != nil {
 		return err
 	}
+	opts = append(opts, kgo.FetchMaxPartitionBytes(o.FetchBytes(1<<20)))
+	if o.ReadsCommitted() {
+		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
 	j := &joined{topic: o.Topic, m: m}
 	cl, err := dial(o, append(opts,
 		kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(o.Topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

@@ -17,7 +17,7 @@ class Member {
   }
 
   async run() {
-    const { group, topic, session, heartbeat } = this.flags
+    const { group, topic, session, heartbeat, settings } = this.flags
     const consumer = this.kafka.consumer({
       groupId: group,
       partitionAssigners: [PartitionAssigners.roundRobin],
@@ -25,6 +25,8 @@ class Member {
       rebalanceTimeout: Number(session),
       heartbeatInterval: Number(heartbeat),
       maxWaitTimeInMs: 100,
+      maxBytesPerPartition: Number(settings['max.partition.fetch.bytes'] ?? 1 << 20),
+      readUncommitted: settings['isolation.level'] === 'read_uncommitted',
     })
     const { GROUP_JOIN, REBALANCING, COMMIT_OFFSETS } = consumer.events
     const crashed = new Promise((_, fail) => consumer.on(consumer.events.CRASH, ({ payload }) => fail(payload.error)))

@@ -76,7 +76,9 @@ func (t *taken) handle(ctx context.Context, messages <-chan kafka.Message) {
 	for {
 		select {
 		case msg := <-messages:
-			t.m.Handle(int32(msg.Partition), msg.Offset, msg.Value)
+			if !isMarker(msg) {
+				t.m.Handle(int32(msg.Partition), msg.Offset, msg.Value)
+			}
 		case <-tick.C:
 			t.commit()
 		case <-ctx.Done():
@@ -86,10 +88,21 @@ func (t *taken) handle(ctx context.Context, messages <-chan kafka.Message) {
 	}
 }
 
+// isMarker reports whether a message is the end of a transaction, which the library hands to its user as a record.
+// Its key is version 0 and the type, abort or commit.
+func isMarker(m kafka.Message) bool {
+	return string(m.Key) == "\x00\x00\x00\x00" || string(m.Key) == "\x00\x00\x00\x01"
+}
+
 func (t *taken) read(ctx context.Context, p kafka.PartitionAssignment, messages chan<- kafka.Message) {
-	r := kafka.NewReader(kafka.ReaderConfig{
+	config := kafka.ReaderConfig{
 		Brokers: []string{t.o.Brokers}, Topic: t.o.Topic, Partition: p.ID, MaxWait: 200 * time.Millisecond,
-	})
+		MaxBytes: int(t.o.FetchBytes(1e6)),
+	}
+	if t.o.ReadsCommitted() {
+		config.IsolationLevel = kafka.ReadCommitted
+	}
+	r := kafka.NewReader(config)
 	defer r.Close()
 	if err := r.SetOffset(p.Offset); err != nil {
 		t.m.Note(err)

@@ -26,6 +26,10 @@ func (client) Join(ctx context.Context, o driver.Options, m *driver.Member) erro
 	c.Consumer.Group.Heartbeat.Interval = o.Heartbeat
 	c.Consumer.Group.Rebalance.GroupStrategies = []sarama.BalanceStrategy{sarama.NewBalanceStrategyRange()}
 	c.Consumer.Return.Errors = true
+	c.Consumer.Fetch.Default = o.FetchBytes(c.Consumer.Fetch.Default)
+	if o.ReadsCommitted() {
+		c.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
 	g, err := sarama.NewConsumerGroup([]string{o.Brokers}, o.Group, c)
 	if err != nil {
 		return err

@@ -55,6 +55,9 @@ func TestStoredDataOpens(t *testing.T) {
 				openStoredBackupFormat3(t, archive)
 			case name == "level-11":
 				openStoredLevel11(t, archive)
+			case name == "level-12":
+				t.Run("directory", func(t *testing.T) { openStoredLevel12(t, archive, false) })
+				t.Run("backup", func(t *testing.T) { openStoredLevel12(t, archive, true) })
 			default:
 				openStoredNode(t, archive)
 			}

@@ -68,6 +68,7 @@ func TestProduction(t *testing.T) {
 		cl.run(t, tieredRows, clients{})
 		cl.run(t, tieredClusterRows, clients{alone: true})
 	})
+	t.Run("mirror", func(t *testing.T) { cl.run(t, mirrorRows, clients{}) })
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
 	t.Run("released", func(t *testing.T) { cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go") })
 	t.Run("older", func(t *testing.T) {

@@ -1,0 +1,161 @@
+//go:build processes
+
+package production
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/testing/proctest"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// "Logins and rights" in docs/guides/mirror.md.
+const (
+	toMirror = "create,read,write,delete,alter,alter-configs topic *; read,delete,alter-configs group *"
+	from     = " --from {source} --from-user mirror --from-password-file {file} --from-tls-ca {authority}"
+)
+
+var (
+	readerAtSource = all(
+		command("user create mirror"), file(job), // the input of a command, and so the password
+		command("acl add mirror read,describe-configs topic *"),
+		command("acl add mirror describe,describe-configs group *"))
+
+	// The source has the topic @ with one job, which the group @-g has read and the queue @ has not.
+	source = all(startSource, atSource(
+		readerAtSource, command("queue create @ -p 1 --max-deliveries 7"), command("produce @"), command("consume @ -g @-g -n 1", job)))
+
+	copied   = all(stored("@", job), soon(command("mirror status @", `@-g +@ +ready`, `@ +@ +queue`)))
+	mirrored = all(source, whileMirroring(copied), spread)
+
+	notAuthorized = "TOPIC_AUTHORIZATION_FAILED"
+)
+
+var mirrorRows = []row{
+	{"mirror check, mirror run, mirror promote", toMirror, source, steps{
+		command("mirror check"+from, "@", "dlq.@"), topicGone("@"),
+		whileMirroring(copied, spread, command("mirror promote @ --quiet-for 100ms"+from, "@ is promoted", "dlq.@ is promoted")),
+		partitions("@", 1, 3), ready("@", 1), queueHas(config("share.delivery.count.limit", "7")), spread, asAdmin(publish), ready("@", 2),
+	}},
+	{"mirror status", "describe topic @; describe group @; describe group @-g", source, steps{
+		asAdminMirroring(copied, spread, command("mirror status", `@ +{source} +1 `, `@-g +@ +ready`, "!dlq.@")),
+	}},
+	{"a producer is no mirror", "write topic @", mirrored, steps{isNoMirror}},
+	{"nor is a user who may delete records", "read,write,delete topic @", mirrored, steps{isNoMirror}},
+}
+
+// isNoMirror is refused all that only a mirror may do. The administrator then sends the same requests, to show that
+// nothing else is wrong with them.
+var isNoMirror = all(
+	fails(sendCopy, notAuthorized), fails(moveStart, notAuthorized), fails(sendPromotion, "(?i)alter|authoriz"),
+	fails(command("mirror promote @ --force"+from), "(?i)alter|authoriz"),
+	asAdmin(command("topic describe @ -o json", `"start_offset": 0\b`, `"end_offset": 1\b`, "!promoted")),
+	asAdmin(sendCopy, moveStart, sendPromotion))
+
+// startSource starts a secured node of another cluster at {source}.
+func startSource(c *caller) error {
+	own := filepath.Join(c.dir, "secrets", "node-1")
+	c.values["source"] = freeAddress(c.t)
+	c.values["authority"] = c.authority()
+	process, err := proctest.Start(proctest.Options{Program: c.program, Drop: "FANFOLD_", Args: []string{
+		"serve", "--secure", "--admin-password-file", filepath.Join(c.dir, "password"), "--data-dir", c.t.TempDir(),
+		"--listen", c.values["source"], "--http-listen", freeAddress(c.t),
+		"--set=ssl.keystore.location=" + filepath.Join(own, "tls.crt"), "--set=ssl.key.location=" + filepath.Join(own, "tls.key"),
+		"--set=offsets.topic.num.partitions=1", "--set=share.coordinator.state.topic.num.partitions=1", "--set=group.initial.rebalance.delay.ms=0",
+	}})
+	if err != nil {
+		return err
+	}
+	c.t.Cleanup(func() { process.Kill() })
+	return atSource(soon(command("user list", "admin")))(c)
+}
+
+func atSource(list ...step) step {
+	return func(c *caller) error { return c.via(ports{kafka: c.values["source"]}, all(list...)) }
+}
+
+// whileMirroring has the caller run a mirror during some steps.
+func whileMirroring(list ...step) step {
+	return func(c *caller) error { return mirrorDuring(*c, c, list) }
+}
+
+// asAdminMirroring is the same with a mirror of the administrator.
+func asAdminMirroring(list ...step) step {
+	return func(c *caller) error { return mirrorDuring(*c.administrator(), c, list) }
+}
+
+func mirrorDuring(runner caller, c *caller, list steps) error {
+	ctx, stop := context.WithCancel(c.ctx)
+	runner.ctx = ctx
+	runner.values = maps.Clone(c.values)
+	ended := make(chan error, 1)
+	go func() { ended <- command("mirror run" + from)(&runner) }()
+	err := all(list...)(c)
+	stop()
+	if output := <-ended; err != nil {
+		return fmt.Errorf("%w\nthe mirror: %w", err, output)
+	}
+	return nil
+}
+
+// asMirror makes a step of a request about the mirror @, which send gets with the leader of its partition.
+func asMirror(what string, send func(c *caller, client *admin.Client, leader kmsg.Requestor, id mirrorwire.ID) error) step {
+	return func(c *caller) error {
+		topics, err := c.admin.Admin.ListTopics(c.ctx, c.name)
+		if err = cmp.Or(err, topics.Error()); err != nil {
+			return err
+		}
+		client, err := c.connect()
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		t := topics[c.name]
+		err = send(c, client, client.Broker(int(t.Partitions[0].Leader)), t.ID)
+		return c.answered(what, fmt.Sprint(err), err, nil)
+	}
+}
+
+var sendCopy = asMirror("send a mirror's batch", func(c *caller, _ *admin.Client, leader kmsg.Requestor, id mirrorwire.ID) error {
+	req := kmsg.NewPtrProduceRequest()
+	req.TimeoutMillis = int32(patience / time.Millisecond)
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: c.name, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: record.AppendGapMarker(nil, 1, 1, -1)}},
+	}}
+	mirrorwire.SetCopy(&req.UnknownTags)
+	resp, err := req.RequestWith(c.ctx, leader)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+})
+
+var moveStart = asMirror("move a mirror's start", func(c *caller, _ *admin.Client, leader kmsg.Requestor, _ mirrorwire.ID) error {
+	req := kmsg.NewPtrDeleteRecordsRequest()
+	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: c.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}}}
+	mirrorwire.SetCopy(&req.UnknownTags)
+	resp, err := req.RequestWith(c.ctx, leader)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+})
+
+var sendPromotion = asMirror("promote a mirror", func(c *caller, client *admin.Client, _ kmsg.Requestor, id mirrorwire.ID) error {
+	ends, err := c.admin.Admin.ListEndOffsets(c.ctx, c.name)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return err
+	}
+	_, err = client.CallMirrors(c.ctx, mirrorwire.Call{Promote: []mirrorwire.Promote{{ID: id, Ends: []int64{ends[c.name][0].Offset}}}})
+	return err
+})

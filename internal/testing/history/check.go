@@ -39,19 +39,23 @@ type Options struct {
 // Check reads the histories of one run, each from its beginning, and returns
 // what is wrong with them together. Its errors are those of reading.
 func Check(opts Options, histories ...io.Reader) (*Report, error) {
-	if opts.MaxAnomalies == 0 {
-		opts.MaxAnomalies = 1000
-	}
-	c := &checker{
-		opts:       opts,
-		report:     Report{Counts: map[AnomalyKind]int64{}},
-		partitions: map[partitionKey]*partition{},
-	}
+	c := newChecker(opts)
 	if err := merge(histories, c.op); err != nil {
 		return nil, err
 	}
 	c.finish()
 	return &c.report, nil
+}
+
+func newChecker(opts Options) *checker {
+	if opts.MaxAnomalies == 0 {
+		opts.MaxAnomalies = 1000
+	}
+	return &checker{
+		opts:       opts,
+		report:     Report{Counts: map[AnomalyKind]int64{}},
+		partitions: map[partitionKey]*partition{},
+	}
 }
 
 // merge calls visit with the operations of all histories by their End.

@@ -51,6 +51,8 @@
 //   - A job that is given back or snoozed keeps its deliveries ([DeliveryUsedUp]).
 //   - Without faults, each ready job reaches a worker within a stated time ([Stalled]).
 //
+// [CheckCopy] holds a mirror to the rules for a log, and to the records of its source.
+//
 // # What to record
 //
 // Each record that is sent has a [Value] of its own. The values of a producer ascend in the order in

@@ -243,6 +243,9 @@ func (c *consumer) batches(p *kmsg.FetchResponseTopicPartition, at *position, vi
 		if err := visit(&h, batch); err != nil {
 			return err
 		}
+		if c.w.isCopy() {
+			c.w.mirroring.seen.noteRead(place{c.topic, p.Partition}, &h)
+		}
 		if at.epoch != h.LeaderEpoch || c.rng.IntN(8) == 0 {
 			c.w.history.Append(history.Op{
 				Kind: history.Epoch, Client: c.client.Number, Topic: c.topic.Name, Partition: p.Partition,

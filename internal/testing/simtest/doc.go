@@ -34,6 +34,11 @@
 // With [Simulation.Tiered] old records are only in a store. It fails, hangs, answers slowly, and carries out writes
 // after it has reported an error. The checkers are the same, and the operator also rewinds a queue.
 //
+// With [Simulation.Mirrored] package mirror copies the cluster to a second one, which has faults and readers of its own.
+// Mirrors are killed, and sometimes two run. The same checkers judge what is read at the target. In the end both clusters
+// have the same bounds and offsets of groups, the reported losses fit the records that were not copied, and the
+// copy is promoted and written to. The target's history and trace are in the folder "target".
+//
 // A seed does not decide in which order goroutines run. So a failing run keeps its history and
 // its trace.
 //

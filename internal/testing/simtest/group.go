@@ -179,6 +179,9 @@ func (c *committer) record(topic *Topic, t kmsg.OffsetCommitRequestTopic, start 
 			Kind: history.Commit, Outcome: outcome, Client: c.group, Topic: topic.Name, Partition: p.Partition,
 			Offset: p.Offset, Start: start,
 		})
+		if m := c.w.mirroring; m != nil {
+			m.seen.noteCommit(groupPlace{place{topic, p.Partition}, c.group}, p.Offset)
+		}
 	}
 }
 

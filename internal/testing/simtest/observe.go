@@ -37,7 +37,7 @@ func (o *observer) run(ctx context.Context, think time.Duration) {
 			what = earliest
 		}
 		offset, err := o.w.listOffset(ctx, o.client, at, what)
-		if err == nil && topic.Trimmed && what == latest && o.rng.IntN(10) == 0 {
+		if err == nil && topic.Trimmed && !o.w.isCopy() && what == latest && o.rng.IntN(10) == 0 {
 			err = o.w.deleteRecords(ctx, o.client, at, offset-min(offset, o.rng.Int64N(100)))
 		}
 		if err != nil {
@@ -145,9 +145,13 @@ func (w *workload) ended(at place, node int32, offset int64, epoch int32) {
 
 // started complains about a start above all offsets before which records had to be deleted.
 func (w *workload) started(at place, offset int64) {
-	w.mu.Lock()
-	highest := w.mu.deletions[at]
-	w.mu.Unlock()
+	deleter := w
+	if w.isCopy() {
+		deleter = w.mirroring.source
+	}
+	deleter.mu.Lock()
+	highest := deleter.mu.deletions[at]
+	deleter.mu.Unlock()
 	if offset > highest {
 		w.complain("%s-%d starts at %d, and nothing was to be deleted from %d on", at.topic.Name, at.partition, offset, highest)
 	}

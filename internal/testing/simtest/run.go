@@ -63,6 +63,9 @@ type Simulation struct {
 	// Nodes is then how many it begins with: one or three. Of the other fields only Seed, Serve and Dir count.
 	Resized *Resized
 
+	// Mirrored has mirrors copy the cluster to a second one. It can be combined only with Transactions and the faults.
+	Mirrored *Mirrored
+
 	// HTTP has some workers of the queues use the HTTP API, and without Operator a publisher too.
 	HTTP bool
 	// SQS has them use SQS instead. It cannot be combined with Operator.
@@ -104,6 +107,10 @@ type Result struct {
 	Library     *history.Report
 	LongestWait time.Duration
 
+	// Copy is about the target of a run that is Mirrored, or nil.
+	Copy   *history.Report
+	Mirror MirrorFigures
+
 	// LongestPause is measured in a run that is Resized.
 	LongestPause time.Duration
 
@@ -117,7 +124,7 @@ type Result struct {
 // OK tells whether nothing was wrong.
 func (r *Result) OK() bool {
 	return r.Err == nil && len(r.Complaints) == 0 && r.Report != nil && r.Report.Total() == 0 && r.Transactions.Total() == 0 &&
-		(r.Library == nil || r.Library.Total() == 0)
+		(r.Library == nil || r.Library.Total() == 0) && (r.Copy == nil || r.Copy.Total() == 0)
 }
 
 // FaultCount is how many faults were made.
@@ -160,6 +167,12 @@ func (r *Result) String() string {
 	if r.Library != nil {
 		fmt.Fprintf(&b, "\nthe library: %v; the longest wait is %v", r.Library, r.LongestWait.Round(time.Millisecond))
 		for _, a := range r.Library.Anomalies {
+			fmt.Fprintf(&b, "\n%v", a)
+		}
+	}
+	if r.Copy != nil {
+		fmt.Fprintf(&b, "\nthe target: %v; %+v", r.Copy, r.Mirror)
+		for _, a := range r.Copy.Anomalies {
 			fmt.Fprintf(&b, "\n%v", a)
 		}
 	}
@@ -287,8 +300,8 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 			r.Tiered = TieredFigures{1, w.onlyStored, store.downloaded.Load(), store.disturbed.Load(), store.landedLate.Load()}
 		}
 		r.Complaints = w.mu.complaints
-		if r.Transactions = (&listappend.Report{}); err == nil {
-			err = s.judgeTransactions(r, w)
+		if r.Transactions = (&listappend.Report{}); err == nil || r.Copy != nil {
+			err = errors.Join(err, s.judgeTransactions(r, w))
 		}
 		if s.Operator {
 			err = errors.Join(err, s.judgeOperated(r, w, f.operator.queues))
@@ -314,6 +327,9 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 	}
 	if err := w.create(ctx); err != nil {
 		return err
+	}
+	if s.Mirrored != nil {
+		return s.runMirrored(r, w, f)
 	}
 	return s.phases(c, w, f)
 }
@@ -423,6 +439,12 @@ func (s Simulation) judge(r *Result, files runFiles) error {
 	if _, err := files.history.Seek(0, 0); err != nil {
 		return errors.Join(err, files.history.Close())
 	}
+	r.Report, err = history.Check(s.checkOptions(r), files.history)
+	return errors.Join(err, files.history.Close())
+}
+
+// checkOptions tell the history checker about the topics.
+func (s Simulation) checkOptions(r *Result) history.Options {
 	opts := history.Options{KeepsAll: true, MaxAnomalies: 20, Lock: lockTime}
 	for _, t := range s.topics() {
 		if t.Trimmed || t.Shortened {
@@ -435,6 +457,5 @@ func (s Simulation) judge(r *Result, files runFiles) error {
 			opts.Queues = append(opts.Queues, t.Name)
 		}
 	}
-	r.Report, err = history.Check(opts, files.history)
-	return errors.Join(err, files.history.Close())
+	return opts
 }

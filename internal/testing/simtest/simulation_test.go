@@ -228,6 +228,10 @@ func (l *ledger) add(t *testing.T, r *Result) {
 		l.wrong += r.Library.Total()
 		l.longestWait = max(l.longestWait, r.LongestWait)
 	}
+	if r.Copy != nil {
+		l.wrong += r.Copy.Total()
+		t.Logf("seed %d: the target: %v; %+v", r.Seed, r.Copy, r.Mirror)
+	}
 	l.requests += r.Requests
 	l.moves += r.Moves
 	l.tiered.add(r.Tiered)

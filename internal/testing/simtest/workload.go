@@ -39,14 +39,15 @@ const shortenedBy = 2
 
 // workload is what clients do with a cluster, and the history of what they saw.
 type workload struct {
-	cluster *Cluster
-	history *history.Recorder
-	events  *history.Events // in a run with an operator, in the place of the history
-	library *libload.Load   // nil: package client takes no part
-	topics  []*Topic
-	moving  bool // replicas are being moved
-	rng     *rand.Rand
-	calm    atomic.Bool // the moving of replicas pauses
+	cluster   *Cluster
+	history   *history.Recorder
+	events    *history.Events // in a run with an operator, in the place of the history
+	library   *libload.Load   // nil: package client takes no part
+	mirroring *mirroring      // nil: the run has one cluster
+	topics    []*Topic
+	moving    bool // replicas are being moved
+	rng       *rand.Rand
+	calm      atomic.Bool // the moving of replicas pauses
 
 	transactions *transactionLog
 	onlyStored   int64 // see TieredFigures

@@ -137,7 +137,7 @@ step_processes() {
   go_test "$(by_form ci long)" -tags processes ./cmd/fanfold
   # shellcheck disable=SC2086 # one word for each package
   go_test "$(by_form ci long)" -tags processes -p "$(by_form "$cores" 1)" $others
-  if [ -n "$long" ]; then go_test long -tags synctests -run '^Test(Simulation|LibraryOnRunningNodes)$' ./internal/testing/simtest; fi
+  if [ -n "$long" ]; then go_test long -tags synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest; fi
 }
 
 # step_stress runs all tests with the delays of internal/stress. The tags are in GOFLAGS, so that the

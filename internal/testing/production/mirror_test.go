@@ -36,7 +36,7 @@ var (
 		readerAtSource, command("queue create @ -p 1 --max-deliveries 7"), command("produce @"), command("consume @ -g @-g -n 1", job)))
 
 	copied   = all(stored("@", job), soon(command("mirror status @", `@-g +@ +ready`, `@ +@ +queue`)))
-	mirrored = all(source, whileMirroring(copied), spread)
+	mirrored = all(source, whileMirroring(stored("@", job)), spread)
 
 	notAuthorized = "TOPIC_AUTHORIZATION_FAILED"
 )

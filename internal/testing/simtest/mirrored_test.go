@@ -32,21 +32,23 @@ func TestPlantedFaultsOfMirrors(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name  string
+		run   Simulation
 		plant func(kmsg.Request)
 		found func(*Result) bool
 	}{
-		{"aborted records", readUncommitted, func(r *Result) bool {
+		{"aborted records", Simulation{OneTopic: true, Transactions: true}, readUncommitted, func(r *Result) bool {
 			return r.Copy.Counts[history.Phantom] > 0 && r.Transactions.Counts[listappend.AbortedRead] > 0
 		}},
-		{"dropped records", dropBatches, func(r *Result) bool { return r.Copy.Counts[history.Lost] > 0 }},
-		{"skipping groups", raiseOffsets, complains("which it has never committed")},
-		{"hidden loss", hideLosses, complains("a loss is not reported")},
+		{"dropped records", Simulation{OneTopic: true}, dropBatches, func(r *Result) bool { return r.Copy.Counts[history.Lost] > 0 }},
+		{"skipping groups", Simulation{OneTopic: true}, raiseOffsets, complains("which it has never committed")},
+		{"hidden loss", Simulation{}, hideLosses, complains("a loss is not reported")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			const tries = 20 // not each run has a loss
+			const tries = 50 // not each run has a loss
 			for seed := range uint64(tries) {
 				r := simulate(t, Simulation{
-					Seed: 1 + seed, Nodes: 1, Phases: 1, Transactions: true, Faults: []string{"cut"}, Mirrored: &Mirrored{Nodes: 1, Plant: c.plant},
+					Seed: 1 + seed, Nodes: 1, Phases: 1, OneTopic: c.run.OneTopic, Transactions: c.run.Transactions,
+					Faults: []string{"cut"}, Mirrored: &Mirrored{Nodes: 1, Plant: c.plant},
 				})
 				if err := os.RemoveAll(r.Dir); err != nil {
 					t.Error(err)

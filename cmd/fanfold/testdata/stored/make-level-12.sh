@@ -36,7 +36,7 @@ echo plain | there produce payments -q
 there consume payments --group audit -n 1 -q >/dev/null
 there consume payments --group shipping -n 1 -q >/dev/null
 
-# Compaction removes offset 1, so the copy has an empty batch there.
+# Compaction removes offset 1, so the copy has a gap there.
 there topic create prices --partitions 1 -c cleanup.policy=compact -c segment.ms=100 -c min.cleanable.dirty.ratio=0
 for price in tea:1 rice:2 rice:3 salt:4; do
   echo "$price" | there produce prices -K : -q

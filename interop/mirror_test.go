@@ -69,7 +69,6 @@ func TestMirror(t *testing.T) {
 	}
 	load.stop(t, m.kafka)
 
-	t.Run("gaps", func(t *testing.T) { testMirroredGaps(t, m.kafka) })
 	m.awaitEnds(t, "orders", "state", "archive", "jobs", gapsTopic)
 	m.runPrinted(t, "fanfold mirror status") // it fails if there is a problem
 	m.runPrinted(t, "fanfold mirror promote orders")
@@ -85,6 +84,8 @@ func TestMirror(t *testing.T) {
 		after.leave(t)
 		after.await(t, want)
 	})
+	m.mirror.end(t, syscall.SIGTERM)
+	t.Run("gaps", func(t *testing.T) { testMirroredGaps(t, m.kafka) })
 }
 
 func newMove(t *testing.T) *move {

@@ -30,6 +30,9 @@ func Pgx[Tag any](tx interface {
 	Exec(ctx context.Context, query string, args ...any) (Tag, error)
 	Commit(ctx context.Context) error // a pool has none
 }) Execer {
+	if tx == nil {
+		return nil
+	}
 	return execFunc(func(ctx context.Context, query string, args ...any) error {
 		_, err := tx.Exec(ctx, query, args...)
 		return err
@@ -75,7 +78,7 @@ func (o Outbox) insert(ctx context.Context, tx Execer, m *Message) error {
 	table := cmp.Or(o.Table, queuewire.OutboxTable)
 	switch _, isPool := tx.(*sql.DB); {
 	case isPool || tx == nil || tx == (*sql.Tx)(nil):
-		return errors.New("it needs a transaction, from BeginTx")
+		return errNoTransaction
 	case !queuewire.OutboxName.MatchString(table):
 		return fmt.Errorf("the table %q: %s", table, queuewire.OutboxNameRule)
 	case !topicName.MatchString(m.Topic) || m.Topic == "." || m.Topic == "..":
@@ -94,9 +97,26 @@ func (o Outbox) insert(ctx context.Context, tx Execer, m *Message) error {
 	}
 	key, keyBytes := textOrBytes(m.Key)
 	value, valueBytes := textOrBytes(m.Value)
-	statement := `INSERT INTO "` + strings.Replace(table, ".", `"."`, 1) + `" (topic, key, key_bytes, value, value_bytes, headers, id, priority, deliver_at)
+	quoted := `"` + strings.Replace(table, ".", `"."`, 1) + `"`
+	if err := requireTransaction(ctx, tx, quoted); err != nil {
+		return err
+	}
+	statement := `INSERT INTO ` + quoted + ` (topic, key, key_bytes, value, value_bytes, headers, id, priority, deliver_at)
 		VALUES ($1, $2, $3, $4, $5, $6::text::jsonb, $7, $8, clock_timestamp() + $9::float8 * interval '1 millisecond')`
 	_, err = tx.ExecContext(ctx, statement, m.Topic, key, keyBytes, value, valueBytes, string(list), id, int64(m.Priority), delayMillis)
+	return err
+}
+
+var errNoTransaction = errors.New("it needs a transaction, from BeginTx")
+
+// requireTransaction takes the lock that the INSERT would take, which PostgreSQL refuses outside a transaction.
+// There the row would outlive the rollback of what it belongs to.
+func requireTransaction(ctx context.Context, tx Execer, table string) error {
+	_, err := tx.ExecContext(ctx, "LOCK TABLE "+table+" IN ROW EXCLUSIVE MODE")
+	var refusal interface{ SQLState() string }
+	if errors.As(err, &refusal) && refusal.SQLState() == "25P01" {
+		return errNoTransaction
+	}
 	return err
 }
 

@@ -161,7 +161,7 @@ func (m *Message) outgoingHeaders() []Header {
 	otherID := newID || m.ID == "" && m.in != nil && m.in.hadID
 	otherPriority := (m.Priority > 0 || m.in != nil && m.in.urgent) && m.Priority != priorityOf(headers)
 	outdated := func(h Header) bool {
-		return otherID && (h.Key == headerID || m.in != nil && h.Key == queuewire.HeaderID) || // brokers prefer the second
+		return otherID && (h.Key == headerID || h.Key == queuewire.HeaderID) || // brokers prefer the second
 			m.Delay > 0 && (h.Key == headerAfter || h.Key == headerAt) ||
 			otherPriority && h.Key == queuewire.HeaderPriority ||
 			m.TTL > 0 && h.Key == queuewire.HeaderTTL ||

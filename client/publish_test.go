@@ -267,10 +267,14 @@ func TestPublishAgain(t *testing.T) {
 	b := fanfoldtest.Start(t)
 	b.MakeQueue("jobs", "fanfold.delivery.delays=false")
 	c := b.Client()
-	must(t, c.Publish(t.Context(), client.Message{Topic: "jobs", ID: "old", Delay: time.Hour}))
+	copied := []client.Header{{Key: "fanfold.id", Value: []byte("of another job")}}
+	must(t, c.Publish(t.Context(), client.Message{Topic: "jobs", ID: "old", Delay: time.Hour, Headers: copied}))
 	r, err := c.Receive(t.Context(), "jobs", client.Options{})
 	must(t, err)
 	m := take(t, r)
+	if m.Header("fanfold.id") != "" {
+		t.Errorf("brokers prefer this header to the ID: %+v", m)
+	}
 	m.ID, m.Delay = "new", time.Second
 	must(t, c.Publish(t.Context(), *m))
 	if m = take(t, r); m.ID != "new" || m.Header("fanfold.deliver.after") != "1000" || len(m.Headers) != 2 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/fanfold/fanfold/internal/outbox"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -38,6 +39,12 @@ that were committed, and deletes them.`,
 			return groupOf(cmd, args)
 		},
 	}
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if outbox.MayHoldPassword.MatchString(err.Error()) {
+			return misplacedAddress(cmd)
+		}
+		return flagError(cmd, err)
+	})
 	cmd.AddCommand(newOutboxInit(a), newOutboxRelay(a), newOutboxStatus(a), newOutboxRetry(a))
 	return cmd
 }
@@ -55,12 +62,21 @@ func addOutboxFlags(cmd *cobra.Command) *outboxFlags {
 	return f
 }
 
-// noAddress refuses arguments without showing them, because they may hold a password.
-func noAddress(cmd *cobra.Command, args []string) error {
+// noAddress refuses arguments, and an address in another flag. It shows neither, because they may hold a password.
+func noAddress(cmd *cobra.Command, args []string) (err error) {
 	if len(args) > 0 {
-		return usagef("%s takes no such argument; give the database with --database URL, and see: %[1]s --help", cmd.CommandPath())
+		return usagef("%s takes only flags, such as --database URL; see: %[1]s --help", cmd.CommandPath())
 	}
-	return nil
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if f.Name != "database" && outbox.MayHoldPassword.MatchString(f.Value.String()) {
+			err = misplacedAddress(cmd)
+		}
+	})
+	return err
+}
+
+func misplacedAddress(cmd *cobra.Command) error {
+	return usagef("%s: write the address as --database URL, and check that the flag before it has its value", cmd.CommandPath())
 }
 
 func (f *outboxFlags) parseTable() (outbox.Table, error) {
@@ -129,8 +145,8 @@ func newOutboxStatus(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the active relay, the rows that wait, and their errors",
-		Long: `Reads the outbox's tables. The exit status is 1 if no relay is active, or if a row has
-an error.`,
+		Long: `Reads the outbox's tables. The exit status is 1 if no relay is active, if that one has a
+problem, or if a row has an error.`,
 		Example: `  fanfold outbox status --database postgres://shop@localhost/shop
   fanfold outbox status --table billing.outbox
   fanfold outbox status -o json`,
@@ -151,7 +167,7 @@ an error.`,
 		} else {
 			err = a.showOutbox(status)
 		}
-		if err == nil && (status.Relay == "" || len(status.Errors) > 0) {
+		if err == nil && (status.Relay == "" || status.Problem != "" || len(status.Errors) > 0) {
 			return errSaidNo
 		}
 		return err
@@ -161,6 +177,9 @@ an error.`,
 
 func (a *app) showOutbox(s outbox.Status) error {
 	fmt.Fprintf(a.stdout, "active relay: %s\n", cmp.Or(s.Relay, "none; start one with: fanfold outbox relay"))
+	if s.Problem != "" {
+		fmt.Fprintf(a.stdout, "it does not work: %s\n", s.Problem)
+	}
 	if len(s.Topics) == 0 {
 		fmt.Fprintln(a.stdout, "no rows wait")
 		return nil
@@ -201,7 +220,7 @@ func (a *app) showOutbox(s outbox.Status) error {
 func newOutboxRetry(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry",
-		Short: "Have refused rows tried again",
+		Short: "Retry the rows that were refused",
 		Long: `Clears the error of refused rows. The relay then tries them again, followed by the later
 rows of their keys. Mend the cause first, for example the topic's max.message.bytes.`,
 		Example: `  fanfold outbox retry --database postgres://shop@localhost/shop
@@ -212,6 +231,9 @@ rows of their keys. Mend the cause first, for example the topic's max.message.by
 	topic := cmd.Flags().String("topic", "", "only the rows of this `TOPIC`")
 	seqs := cmd.Flags().Int64Slice("seq", nil, "only the rows with these `NUMBERS`, which outbox status shows")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("topic") && *topic == "" {
+			return usagef("--topic is empty; leave it out to retry the rows of all topics")
+		}
 		d, err := f.database()
 		if err != nil {
 			return err

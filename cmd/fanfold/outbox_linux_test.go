@@ -90,10 +90,10 @@ type relayProcess struct {
 	http string
 }
 
-func (s *outboxStage) relay() relayProcess {
+func (s *outboxStage) relay(flags ...string) relayProcess {
 	address := unusedAddress(s.T)
 	p := startProgram(s.T, proctest.Options{
-		Args: []string{"outbox", "relay", "--table", s.name, "--http-listen", address, "--brokers", strings.Join(s.brokers.addresses, ",")},
+		Args: append([]string{"outbox", "relay", "--table", s.name, "--http-listen", address, "--brokers", strings.Join(s.brokers.addresses, ",")}, flags...),
 		Env:  []string{databaseVariable + "=" + s.url}, Limit: processLimit(),
 	})
 	s.Cleanup(func() {
@@ -155,6 +155,11 @@ func TestOutbox(t *testing.T) {
 		{"takeover", outboxTakeover},
 		{"silent_link", outboxSilentLink},
 		{"topics", outboxTopicsInTrouble},
+		{"partition", outboxFullPartition},
+		{"locks", outboxLockedRow},
+		{"rewrite", outboxRewrittenTable},
+		{"hidden", outboxHiddenRows},
+		{"replaced", outboxReplacedRows},
 		{"work", outboxWorkIsLinear},
 		{"no_delete", outboxDeleteFails},
 		{"restored", outboxRestoredRows},

@@ -23,7 +23,7 @@ import (
 )
 
 func outboxLateCommits(s *outboxStage) {
-	s.fanfold("queue create @ --partitions 1")
+	s.fanfold("queue create @ --partitions 1 --delays=false")
 	late, undone := s.pg.Connect(s.T), s.pg.Connect(s.T)
 	s.sqlIn(late, "BEGIN; SAVEPOINT inner_part; INSERT INTO @ (topic, key, value) VALUES ('@', 'k', 'late'); RELEASE inner_part")
 	s.sqlIn(undone, "BEGIN; INSERT INTO @ (topic, key, value) VALUES ('@', 'k', 'never')")
@@ -36,12 +36,13 @@ func outboxLateCommits(s *outboxStage) {
 	s.sql("INSERT INTO @ (topic, key, value) VALUES ('@', 'k', 'after')")
 	s.must(syscall.Kill(r.PID(), syscall.SIGCONT))
 	s.awaitEmpty()
-	s.sql("TRUNCATE @ RESTART IDENTITY; INSERT INTO @ (topic, value) VALUES ('@', 'anew')")
+	s.sql("TRUNCATE @ RESTART IDENTITY; INSERT INTO @ (topic, value, deliver_at) VALUES ('@', 'anew', now() + interval '1 day')")
 	s.awaitEmpty()
 	s.wantValues("@", "first late after anew")
 	if n := strings.Count(r.Stderr(), "no deduplication"); n != 1 {
 		s.Errorf("%d warnings about deduplication", n)
 	}
+	want(s.T, r.Stderr(), "ignores deliver_at")
 }
 
 func outboxRefusedRows(s *outboxStage) {
@@ -54,7 +55,7 @@ func outboxRefusedRows(s *outboxStage) {
 	s.sql("INSERT INTO @ (topic, key_bytes, value) VALUES ('@', 'a', 'a4'), ('@', 'd', 'd2')")
 	s.awaitQuery("SELECT seq FROM @ ORDER BY seq", "2 3 4 5 6 8 9 11")
 	want(s.T, s.outbox(exitFailed, "status"), "MESSAGE_TOO_LARGE", "the relay publishes at most", "headers cannot be read", "outbox retry")
-	s.awaitPage(r, "/metrics", `fanfold_outbox_refused_rows{table="@"} 4`, `fanfold_outbox_waiting_rows{table="@"} 4`)
+	s.awaitPage(r, "/metrics", `fanfold_outbox_refused_rows{database="postgres",table="@"} 4`, `fanfold_outbox_waiting_rows{database="postgres",table="@"} 4`)
 	rules, err := os.ReadFile("../../deploy/prometheus/outbox.rules.yml")
 	s.must(err)
 	s.awaitPage(r, "/metrics", regexp.MustCompile(`fanfold_\w+\{`).FindAllString(string(rules), -1)...)
@@ -89,11 +90,12 @@ func outboxTopicsInTrouble(s *outboxStage) {
 		INSERT INTO @ (topic) SELECT '@-typo-' || n FROM generate_series(1, 100) n;
 		INSERT INTO @ (topic, value) VALUES ('@', 'passes')`)
 	s.awaitQuery("SELECT count(*) FROM @ WHERE topic = '@'", "0")
-	s.awaitPage(r, "/readyz", "503", "there is no topic @-new", "the queue is full")
+	s.awaitPage(r, "/readyz", "503", "more topics wait")
 	s.awaitQuery("SELECT count(*) FROM @ WHERE retrying", "102")
 	want(s.T, s.outbox(exitFailed, "status", "-o", "json"), `"retrying": true`)
 
 	s.sql("DELETE FROM @ WHERE topic LIKE '%typo%'")
+	s.awaitPage(r, "/readyz", "503", "there is no topic @-new", "the queue is full")
 	s.fanfold("topic create @-new --partitions 1")
 	s.fanfold("queue create @-full --max-length 10")
 	s.awaitEmpty()
@@ -147,7 +149,7 @@ func outboxTakeover(s *outboxStage) {
 	s.sql("INSERT INTO @ (topic, key, value) VALUES ('@', 'k', 'two')")
 	s.awaitEmpty()
 	s.wantValues("@", "one two")
-	s.awaitPage(first, "/metrics", `fanfold_outbox_active{table="@"} 1`, `fanfold_outbox_published_total{table="@"} 1`)
+	s.awaitPage(first, "/metrics", `fanfold_outbox_active{database="postgres",table="@"} 1`, `fanfold_outbox_published_total{database="postgres",table="@"} 1`)
 }
 
 func outboxSilentLink(s *outboxStage) {
@@ -178,7 +180,7 @@ func outboxDeleteFails(s *outboxStage) {
 	s.awaitPage(r, "/readyz", "200 active")
 	s.sql("REVOKE DELETE ON @ FROM @; INSERT INTO @ (topic, value) VALUES ('@', 'once')")
 	s.awaitPage(r, "/readyz", "503", "permission denied")
-	s.awaitPage(r, "/metrics", `fanfold_outbox_active{table="@"} 0`) // it lets another relay try
+	s.awaitPage(r, "/metrics", `fanfold_outbox_active{database="postgres",table="@"} 0`) // it lets another relay try
 	s.sql("GRANT DELETE ON @ TO @")
 	s.awaitEmpty()
 	s.awaitPage(r, "/readyz", "200 active")
@@ -234,6 +236,12 @@ func outboxSameAsPublish(s *outboxStage) {
 	s.must(err)
 	defer db.Close()
 	box := client.Outbox{Table: "public." + s.name}
+	outside, err := db.Conn(s.Context())
+	s.must(err)
+	defer outside.Close()
+	if err := box.PublishTx(s.Context(), outside, client.Message{Topic: s.name}); !strings.Contains(fmt.Sprint(err), "needs a transaction") {
+		s.Errorf("outside a transaction: %v", err)
+	}
 	for i, m := range messages {
 		m.ID = fmt.Sprint("id-", i)
 		m.Topic = s.name + "-direct"
@@ -266,7 +274,8 @@ func outboxPlainInsert(s *outboxStage) {
 	s.fanfold("topic create @ --partitions 1")
 	for _, bad := range [][2]string{
 		{"headers", `'{"n": 1}'`}, {"headers", `'{"n": ["a"]}'`}, {"headers", `'{"n": null}'`}, {"headers", `'"text"'`}, {"headers", `'["a"]'`},
-		{"headers", `'[{"value": "a"}]'`}, {"headers", `'{"ce_id": "1"}'`}, {"id", "''"}, {"priority", "256"}, {"key, key_bytes", "'a', 'b'"},
+		{"headers", `'[{"value": "a"}]'`}, {"headers", `'{"ce_id": "1"}'`}, {"headers", `'{"fanfold.id": "1"}'`},
+		{"id", "''"}, {"priority", "256"}, {"key, key_bytes", "'a', 'b'"},
 		{"deliver_at", "'-infinity'"}, {"deliver_at", "now() + interval '367 days'"},
 	} {
 		_, err := s.db.Exec(s.Context(), s.named("INSERT INTO @ (topic, "+bad[0]+") VALUES ('@', "+bad[1]+")"))
@@ -295,13 +304,16 @@ func outboxMistakes(s *outboxStage) {
 	s.sql("CREATE TABLE @_other (id int); CREATE USER @ PASSWORD '" + pgtest.Password + "'; GRANT SELECT, UPDATE ON @ TO @")
 	want(s.T, s.outbox(exitFailed, "init", "--table", s.name+"_other"), "no outbox")
 	want(s.T, s.outbox(exitFailed, "relay", "--table", "nothing"), "fanfold outbox init")
+	want(s.T, s.outbox(exitFailed, "relay", "--table", "user"), s.named("--table @.user"))
 	wrong := func(url string) string { return strings.Replace(url, pgtest.Password, pgtest.Password+"x", 1) }
 	pool := s.pg.Pool("statement").URL("postgres")
 	for url, text := range map[string]string{
-		wrong(s.url):     "password",
-		wrong(pool):      "password",
-		pool:             "transaction mode",
-		s.pg.URL(s.name): "permission denied",
+		wrong(s.url):             "password",
+		wrong(pool):              "password",
+		pool:                     "transaction mode",
+		s.pg.URL(s.name):         "permission denied",
+		s.url + "&schema=public": "remove it",
+		strings.Replace(s.url, "disable", "require", 1):        "sslmode",
 		s.url + "&default_transaction_read_only=on":            "read-only",
 		strings.Replace(s.url, "/postgres?", "/elsewhere?", 1): "does not exist",
 	} {

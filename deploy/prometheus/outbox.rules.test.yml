@@ -33,3 +33,15 @@ tests:
       - {series: 'up{job="fanfold-outbox", instance="a"}', values: "0x30"}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing", alertname="FanfoldOutboxHasNoRelay"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 1}]}
+
+  - name: the relay of one database is gone, and that of another cannot count
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_outbox_active{job="fanfold-outbox", instance="a", database="billing", table="t"}', values: "1x2 stale"}
+      - {series: 'fanfold_outbox_active{job="fanfold-outbox", instance="b", database="shop", table="t"}', values: "1x30"}
+    promql_expr_test:
+      - expr: 'count by (alertname, database) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="FanfoldOutboxHasNoRelay", database="billing"}', value: 1}
+          - {labels: '{alertname="FanfoldOutboxIsStuck", database="shop"}', value: 1}

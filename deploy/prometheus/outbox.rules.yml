@@ -4,19 +4,27 @@ groups:
   - name: fanfold-outbox
     rules:
       - alert: FanfoldOutboxIsStuck
-        expr: max without (instance, pod) (fanfold_outbox_oldest_row_seconds{job="fanfold-outbox"}) > 60
+        # Or the active relay cannot count the rows.
+        expr: >-
+          max without (instance, pod) (fanfold_outbox_oldest_row_seconds{job="fanfold-outbox"}) > 60
+          or max without (instance, pod) (fanfold_outbox_active{job="fanfold-outbox"}) == 1
+          unless max without (instance, pod) (fanfold_outbox_oldest_row_seconds{job="fanfold-outbox"})
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "Jobs wait in the outbox {{ $labels.table }}"
+          summary: "Jobs wait in the outbox {{ $labels.table }} of {{ $labels.database }}"
           description: "See why: fanfold outbox status"
 
       - alert: FanfoldOutboxHasNoRelay
-        expr: max without (instance, pod) (fanfold_outbox_active{job="fanfold-outbox"}) == 0 or max without (instance, pod) (up{job="fanfold-outbox"}) == 0
+        # It remembers an outbox for an hour, also if its relays have left service discovery.
+        expr: >-
+          max without (instance, pod) (max_over_time(fanfold_outbox_active{job="fanfold-outbox"}[1h]))
+          unless max without (instance, pod) (fanfold_outbox_active{job="fanfold-outbox"}) == 1
+          or max without (instance, pod) (up{job="fanfold-outbox"}) == 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "No relay publishes the outbox {{ $labels.table }}"
+          summary: "No relay publishes the outbox {{ $labels.table }} of {{ $labels.database }}"
           description: "The relays are down, or cannot reach the database or the brokers. See their logs."
 
       - alert: FanfoldOutboxRelayNotReady
@@ -32,5 +40,5 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "The outbox {{ $labels.table }} has rows that cannot be published"
+          summary: "The outbox {{ $labels.table }} of {{ $labels.database }} has rows that cannot be published"
           description: "See their errors: fanfold outbox status"

@@ -2,9 +2,12 @@ package outbox
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -16,48 +19,10 @@ const answerWithin = 5 * time.Second
 
 // A Database says where an outbox is. It holds no connection.
 type Database struct {
-	config *pgx.ConnConfig
-	table  Table
-}
-
-// errAddress does not quote the address: nobody can tell which part of a malformed one is the password.
-var errAddress = errors.New("the database's address cannot be read, or names a file that cannot be read; " +
-	"write postgres://USER:PASSWORD@HOST:PORT/NAME?sslmode=MODE, with %40 for @, %2F for /, %3F for ?, %23 for # and %25 for % in a name or password")
-
-// NewDatabase reads a URL or libpq's keywords. The variables PGHOST, PGPASSWORD and so on fill in the rest.
-func NewDatabase(address string, table Table) (Database, error) {
-	if ambiguous(address) {
-		return Database{}, errAddress
-	}
-	config, err := pgx.ParseConfig(address)
-	if err != nil {
-		return Database{}, errAddress
-	}
-	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // it names no statement, and parses it in each execution
-	config.RuntimeParams["client_encoding"] = "UTF8"
-	if config.RuntimeParams["application_name"] == "" {
-		config.RuntimeParams["application_name"] = "fanfold outbox"
-	}
-	if config.ConnectTimeout == 0 {
-		config.ConnectTimeout = answerWithin
-	}
-	if config.ValidateConnect == nil { // of several hosts, it finds the primary
-		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	}
-	return Database{config: config, table: table}, nil
-}
-
-// ambiguous reports whether a part of the password could be taken for a host or another name, which errors show.
-func ambiguous(address string) bool {
-	scheme, rest, isURL := strings.Cut(address, "://")
-	if !isURL || strings.Contains(scheme, "=") {
-		return false
-	}
-	if scheme != "postgres" && scheme != "postgresql" {
-		return true
-	}
-	at := strings.LastIndex(rest, "@")
-	return at >= 0 && strings.ContainsAny(rest[:at], "@/?#")
+	address  string
+	name     string // of the database
+	needsTLS bool
+	table    Table
 }
 
 // A mistake is an error that waiting does not cure.
@@ -79,6 +44,9 @@ func (d Database) explain(err error) error {
 		return mistake{errors.New("the database is read-only, as a standby is; connect to the primary")}
 	}
 	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok && d.refusesTLS(err) {
+		return mistake{fmt.Errorf("%w; check sslmode and sslrootcert", err)}
+	}
 	if !ok {
 		return fmt.Errorf("the database does not answer: %w", err)
 	}
@@ -90,14 +58,24 @@ func (d Database) explain(err error) error {
 		advice = "create it first, or check its name"
 	case "42P01":
 		advice = "create the tables with: fanfold outbox init --table " + d.table.String()
+	case "42704":
+		advice = "remove it from the database's address"
 	case "42703":
 		advice = "this table is no outbox of Fanfold; choose another name with --table"
+	case codeLocked:
+		return fmt.Errorf("another transaction keeps %s or some of its rows locked; look for it in pg_stat_activity", d.table)
 	case "42501":
-		advice = fmt.Sprintf("init needs CREATE in the schema; the other verbs need SELECT, UPDATE and DELETE on %s, and SELECT, INSERT and UPDATE on %[1]s_relay", d.table)
+		if strings.Contains(refusal.Message, "row-level security") {
+			advice = "turn that off for this table, or give the user BYPASSRLS"
+			break
+		}
+		advice = fmt.Sprintf("init needs CREATE in the schema; the other verbs need USAGE on the schema, SELECT, UPDATE and DELETE on %s, and SELECT, INSERT and UPDATE on %[1]s_relay", d.table)
 	case "08P01": // PgBouncer has this one code for outages too
 		switch text := refusal.Message; {
 		case strings.Contains(text, "authentication failed"), strings.Contains(text, "no such"):
 			advice = "check the user, the password and the database's name"
+		case strings.Contains(text, "unsupported startup parameter"):
+			advice = "remove it from the database's address"
 		case strings.Contains(text, "statement pooling"):
 			advice = "the pool must be in transaction mode or session mode"
 		}
@@ -106,6 +84,33 @@ func (d Database) explain(err error) error {
 		return fmt.Errorf("the database says: %w", refusal)
 	}
 	return mistake{fmt.Errorf("the database says: %s; %s", refusal.Message, advice)}
+}
+
+// refusesTLS reports whether the address demands TLS, and the server has none or is not trusted.
+func (d Database) refusesTLS(err error) bool {
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return true
+	}
+	return d.needsTLS && strings.Contains(err.Error(), "server refused TLS")
+}
+
+// connect returns a connection that never sends a cancel request, which pgx does when a deadline has passed.
+// PgBouncer 1.18 and 1.19 can crash on one, and each statement has a statement_timeout anyway.
+func (d Database) connect(ctx context.Context) (*pgx.Conn, error) {
+	config, err := parseAddress(d.address) // the password in PGPASSFILE may be another by now
+	if err != nil {
+		return nil, mistake{err}
+	}
+	var connected atomic.Bool
+	defer connected.Store(true)
+	dial := config.DialFunc
+	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if connected.Load() {
+			return nil, errors.ErrUnsupported
+		}
+		return dial(ctx, network, address)
+	}
+	return pgx.ConnectConfig(ctx, config)
 }
 
 // A link is one connection, which is made when it is needed. One goroutine uses it.
@@ -117,7 +122,7 @@ type link struct {
 // use runs do within a time. After an error the connection's state is not known, so it is closed.
 func (l *link) use(ctx context.Context, within time.Duration, do func(context.Context, *pgx.Conn) error) error {
 	if l.conn == nil {
-		conn, err := pgx.ConnectConfig(ctx, l.config)
+		conn, err := l.connect(ctx)
 		if err != nil {
 			return l.explain(err)
 		}
@@ -149,13 +154,58 @@ func (d Database) once(ctx context.Context, do func(context.Context, *pgx.Conn) 
 	return l.use(ctx, longestPatience, do)
 }
 
-// settings returns statements for the beginning of a transaction. They keep it from outliving a relay that
-// has given up. They also choose the indexes, because the statistics of a queue's table are always out of date.
-// Row security would hide rows in silence; turned off, it is an error.
-func settings(within time.Duration) string {
+// guards returns statements for the beginning of a transaction. They keep it from outliving a relay that has given up, or
+// that is frozen while the database sends rows. Row security would hide rows in silence; turned off, it is an error.
+func guards(within time.Duration) string {
 	return fmt.Sprintf(`SET LOCAL statement_timeout = %d; SET LOCAL idle_in_transaction_session_timeout = %[1]d;
-		SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off; SET LOCAL jit = off;
-		SET LOCAL max_parallel_workers_per_gather = 0; SET LOCAL row_security = off; SET LOCAL synchronous_commit = on;`, within.Milliseconds())
+		SET LOCAL tcp_user_timeout = %[1]d; SET LOCAL row_security = off;`, within.Milliseconds())
+}
+
+// settings adds to guards what chooses the indexes, because the statistics of a queue's table are always out of date.
+func settings(within time.Duration) string {
+	return guards(within) + `SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off; SET LOCAL jit = off;
+		SET LOCAL max_parallel_workers_per_gather = 0; SET LOCAL synchronous_commit = on;`
+}
+
+func lockTimeout(d time.Duration) string {
+	return fmt.Sprintf("SET LOCAL lock_timeout = %d;", d.Milliseconds())
+}
+
+// codeLocked is the error after that time.
+const codeLocked = "55P03"
+
+func isLocked(err error) bool {
+	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && refusal.Code == codeLocked
+}
+
+// isReadOnly is true at a primary that was switched over from. It still answers, and gets no new rows.
+const isReadOnly = `current_setting('transaction_read_only')::boolean`
+
+// guarded returns a function that runs do in a transaction with guards, at a primary.
+func guarded(within time.Duration, do func(context.Context, *pgx.Conn) error) func(context.Context, *pgx.Conn) error {
+	return func(ctx context.Context, conn *pgx.Conn) error {
+		if _, err := conn.Exec(ctx, "BEGIN ISOLATION LEVEL READ COMMITTED;"+guards(within)+lockTimeout(answerWithin)); err != nil {
+			return err
+		}
+		var readOnly bool
+		if err := conn.QueryRow(ctx, "SELECT "+isReadOnly).Scan(&readOnly); err != nil {
+			return err
+		}
+		if readOnly {
+			return pgconn.ErrReadOnlyConnection
+		}
+		if err := do(ctx, conn); err != nil {
+			return err
+		}
+		_, err := conn.Exec(ctx, "COMMIT")
+		return err
+	}
+}
+
+// storable returns a text that PostgreSQL takes.
+func storable(text string) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", ""), "?")
 }
 
 // write sends statements as one message, which is one transaction.
@@ -184,9 +234,23 @@ func checkServer(ctx context.Context, conn *pgx.Conn) error {
 const allColumns = `SELECT topic, key, value, key_bytes, value_bytes, headers, id, deliver_at, priority, seq, xid, created_at, error, retrying
 	FROM {outbox} WHERE false;`
 
+// locate tells where the outbox is if this user's search_path misses it. The advice to create it would give a second, empty one.
+func (d Database) locate(ctx context.Context, conn *pgx.Conn) error {
+	const query = `SELECT coalesce(min(relnamespace::regnamespace::text), '') FROM pg_class WHERE relname = $1 AND to_regclass($2) IS NULL`
+	var schema string
+	if err := conn.QueryRow(ctx, query, d.table.name, d.table.quoted("")).Scan(&schema); err != nil || schema == "" {
+		return err
+	}
+	return mistake{fmt.Errorf("this user finds no table %s, but there is one in the schema %s; give the user USAGE on that, and write --table %[2]s.%[3]s",
+		d.table, schema, d.table.name)}
+}
+
 // check tries each right that the relay needs, and changes nothing.
 func (d Database) check(ctx context.Context, conn *pgx.Conn) error {
 	if err := checkServer(ctx, conn); err != nil {
+		return err
+	}
+	if err := d.locate(ctx, conn); err != nil {
 		return err
 	}
 	_, err := conn.Exec(ctx, d.table.sql("BEGIN;"+settings(answerWithin)+allColumns+`

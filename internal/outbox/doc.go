@@ -15,6 +15,9 @@
 // all of a batch or nothing. So the first copies of a key's rows are in order, whatever other relays do. The lease
 // only keeps relays from making duplicates; order does not depend on it, or on a clock.
 //
+// A partition that is full or has no leader gets a cursor of its own for a while (topic.go). All rows of a key have the
+// same partition, so one cursor at a time has them.
+//
 // This is why the relay sends its own Produce requests. franz-go's producer goes on with later records
 // after it has failed one, and drops the broker's reason.
 //

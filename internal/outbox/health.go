@@ -44,8 +44,11 @@ type health struct {
 		faults   map[part]fault
 		roundAt  time.Time
 		troubles []string // of topics
-		topics   []TopicStatus
-		counted  bool
+		// forbidden is set if a topic waits for a right, and the relay has published nothing since it took over.
+		forbidden    bool
+		publishedOld int64
+		topics       []TopicStatus
+		counted      bool
 	}
 }
 
@@ -89,18 +92,65 @@ func (h *health) failsFor(of part) time.Duration {
 	return 0
 }
 
-// roundDone notes that the pump has got through a round.
-func (h *health) roundDone(topics map[string]*topic) {
+// roundDone notes that the pump has got through a round. It returns how many scans are in trouble.
+func (h *health) roundDone(topics map[string]*topic) (troubles int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.note(partRows, nil)
 	h.mu.roundAt = time.Now()
 	h.mu.troubles = nil
+	h.mu.forbidden = false
+	useless := h.published.Load() == h.mu.publishedOld
 	for _, t := range topics {
-		if t.trouble != "" && time.Since(t.since) > longestStall {
-			h.mu.troubles = append(h.mu.troubles, "the rows of "+t.name+" wait: "+t.trouble)
+		for _, s := range t.scans {
+			if s.trouble == "" {
+				continue
+			}
+			troubles++
+			if time.Since(s.since) <= longestStall {
+				continue
+			}
+			if useless && strings.HasPrefix(s.trouble, needsRight) {
+				h.mu.forbidden = true
+			}
+			if len(h.mu.troubles) < loggedTroubles {
+				h.mu.troubles = append(h.mu.troubles, "the rows of "+t.name+" wait: "+s.trouble)
+			}
 		}
 	}
+	if len(h.mu.troubles) == loggedTroubles && troubles > loggedTroubles {
+		h.mu.troubles = append(h.mu.troubles, fmt.Sprintf("the rows of up to %d more topics wait; see: fanfold outbox status", troubles-loggedTroubles))
+	}
+	return troubles
+}
+
+// roleChanged forgets what the last rounds have found. A failure stays until a round or a check succeeds.
+func (h *health) roleChanged() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.roundAt = time.Now()
+	h.mu.troubles = nil
+	h.mu.forbidden = false
+	h.mu.publishedOld = h.published.Load()
+}
+
+func (h *health) isForbidden() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.forbidden
+}
+
+// faultTexts says how the tasks fail, except one.
+func (h *health) faultTexts(except part) (all []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for of, f := range h.mu.faults {
+		if of != except {
+			all = append(all, strings.Join(strings.Fields(f.err.Error()), " "))
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 func (h *health) setCount(topics []TopicStatus) {
@@ -111,13 +161,11 @@ func (h *health) setCount(topics []TopicStatus) {
 }
 
 // problems returns why rows are not published now, or would not be if this relay took over.
-func (r *Relay) problems() (all []string) {
+func (r *Relay) problems() []string {
 	h := &r.health
+	all := h.faultTexts("")
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, f := range h.mu.faults {
-		all = append(all, strings.Join(strings.Fields(f.err.Error()), " "))
-	}
 	if r.lease.held() {
 		all = append(all, h.mu.troubles...)
 		if stalled := time.Since(h.mu.roundAt); stalled > longestStall+r.cfg.Poll {
@@ -148,7 +196,7 @@ func (r *Relay) Handler() http.Handler {
 }
 
 func (r *Relay) collect(out chan<- prometheus.Metric) {
-	table := prometheus.Labels{"table": r.cfg.Database.table.String()}
+	table := prometheus.Labels{"database": r.cfg.Database.name, "table": r.cfg.Database.table.String()}
 	emit := func(name, help string, kind prometheus.ValueType, value float64) {
 		out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, table), kind, value)
 	}

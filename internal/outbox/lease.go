@@ -27,15 +27,15 @@ func (l *lease) held() bool {
 }
 
 // takeLease also replaces a lease that ends too far ahead, as it does after the database's clock was set back.
-const takeLease = `INSERT INTO {lease} AS old (holder, expires_at) VALUES ($1, clock_timestamp() + $2::interval)
-	ON CONFLICT (one) DO UPDATE SET holder = excluded.holder, expires_at = excluded.expires_at
+const takeLease = `INSERT INTO {lease} AS old (holder, expires_at, problem) VALUES ($1, clock_timestamp() + $2::interval, $3)
+	ON CONFLICT (one) DO UPDATE SET holder = excluded.holder, expires_at = excluded.expires_at, problem = excluded.problem
 	WHERE old.holder = excluded.holder OR old.expires_at NOT BETWEEN clock_timestamp() AND excluded.expires_at + $2::interval`
 
-// renew takes or extends the lease, unless another relay has it.
-func (l *lease) renew(ctx context.Context) error {
+// renew takes or extends the lease, unless another relay has it. problem is for `outbox status`, and may be empty.
+func (l *lease) renew(ctx context.Context, problem string) error {
 	return l.use(ctx, answerWithin, func(ctx context.Context, conn *pgx.Conn) error {
 		until := time.Now().Add(leaseLasts)
-		taken, err := l.write(ctx, conn, answerWithin, takeLease, l.holder, leaseLasts.String())
+		taken, err := l.write(ctx, conn, answerWithin, takeLease, l.holder, leaseLasts.String(), storable(problem))
 		switch {
 		case err != nil:
 		case taken.RowsAffected() == 1:

@@ -12,8 +12,8 @@ func FuzzPasswordStaysSecret(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, middle string) {
 		for _, scheme := range []string{"postgres://", "jdbc:postgresql://", ""} {
-			d, err := NewDatabase(scheme+"shop:1234"+middle+"secret@127.0.0.1/shop?sslmode=disable", Table{name: "outbox"})
-			if err == nil && strings.Contains(d.config.Host+d.config.User+d.config.Database, "secret") || err != nil && err != errAddress {
+			config, err := parseAddress(scheme + "shop:1234" + middle + "secret@127.0.0.1/shop?sslmode=disable")
+			if err == nil && strings.Contains(config.Host+config.User+config.Database, "secret") || err != nil && strings.Contains(err.Error(), "secret") {
 				t.Errorf("%q, %q: %v", scheme, middle, err)
 			}
 		}

@@ -3,8 +3,8 @@ package outbox
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -34,18 +34,27 @@ type pump struct {
 	releaseAt time.Time // when to look at the holds next
 	rereadAt  time.Time // when the topics with holds were last read from their beginning
 
-	flights  int
-	bytes    int64
-	troubled int // flights of topics whose last one has failed
+	troubles int // about how many scans are in trouble
+
+	all      room
+	doubtful room // that part of it which topics use that are in trouble, or have not worked yet
 	landed   chan *flight
 	// unsettled has the flights whose results are not in the table yet. Nothing is read until they
 	// are, so a database that refuses to delete causes no flood of duplicates.
 	unsettled []*flight
+	locked    []*flight // the same, but other topics go on
+	lockedAt  time.Time // when they were last tried
+}
+
+// room is what flights use.
+type room struct {
+	flights int
+	bytes   int64
 }
 
 func (p *pump) topic(name string) *topic {
 	if p.topics[name] == nil {
-		p.topics[name] = &topic{name: name, cursor: atEnd, limit: 100, holds: map[lane]int64{}}
+		p.topics[name] = newTopic(name)
 	}
 	return p.topics[name]
 }
@@ -55,12 +64,18 @@ func (p *pump) run(ctx context.Context) error {
 	p.seen = view{}
 	p.topics = map[string]*topic{}
 	p.holds = 0
+	for _, f := range p.locked {
+		p.topic(f.topic).flying = true
+	}
+	for _, f := range p.unsettled {
+		p.topic(f.topic).flying = true
+	}
 	p.rereadAt = time.Now()
 	sending, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
 		defer stop()
 		defer time.AfterFunc(time.Second, stop).Stop() // an answer that comes in this time saves duplicates
-		for p.flights > 0 {
+		for p.all.flights > 0 {
 			p.land(<-p.landed)
 		}
 	}()
@@ -77,7 +92,7 @@ func (p *pump) run(ctx context.Context) error {
 				p.landed <- f
 			})
 		}
-		p.relay.health.roundDone(p.topics)
+		p.troubles = p.relay.health.roundDone(p.topics)
 		if p.anyReady() {
 			continue
 		}
@@ -107,24 +122,34 @@ func (p *pump) adopt(all tally) {
 		p.rereadAt = time.Now()
 	}
 	for _, counted := range all.topics {
-		if t := p.topic(counted.Topic); withHolds || len(t.holds) == 0 {
+		if t := p.topic(counted.Topic); withHolds || !t.passesRows() {
 			t.rewind(counted.first)
 		}
 	}
 }
 
-// ready reports whether the topic has rows to read, and there is room for them. Topics in trouble get only half of the
-// room, because their flights may last until a timeout.
-func (p *pump) ready(t *topic) bool {
-	if t.trouble != "" && (time.Now().Before(t.retryAt) || p.troubled >= maxFlights/2 || p.bytes >= maxBytes/2) {
-		return false
+// ready returns a scan of the topic that has rows to read, if there is room for them. Doubtful ones get only half of
+// the room, because their flights may last until a timeout, and there may be thousands of topics that do not exist.
+func (p *pump) ready(t *topic) (partition int32, _ *scan) {
+	if t.flying || p.all.flights >= maxFlights || p.all.bytes >= maxBytes {
+		return 0, nil
 	}
-	return t.cursor != atEnd && !t.flying && p.flights < maxFlights && p.bytes < maxBytes
+	noRoom := p.doubtful.flights >= maxFlights/2 || p.doubtful.bytes >= maxBytes/2
+	for partition, s := range t.scans {
+		if s.cursor != atEnd && (s.trouble == "" || time.Now().After(s.retryAt)) && (!noRoom || !p.isDoubtful(t, s)) {
+			return partition, s
+		}
+	}
+	return 0, nil
+}
+
+func (p *pump) isDoubtful(t *topic, s *scan) bool {
+	return s.trouble != "" || !p.relay.sender.knows(t.name)
 }
 
 func (p *pump) anyReady() bool {
 	for _, t := range p.topics {
-		if p.ready(t) {
+		if _, s := p.ready(t); s != nil {
 			return true
 		}
 	}
@@ -171,7 +196,9 @@ var errLeaseLost = errors.New("another relay has taken over")
 
 // read does all that needs one snapshot.
 func (p *pump) read(ctx context.Context, conn *pgx.Conn, flights *[]*flight) error {
-	if _, err := conn.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ;"+settings(p.patience)); err != nil {
+	// The lock comes before the snapshot: to an older one, a table that a migration has rewritten looks empty.
+	begin := "BEGIN ISOLATION LEVEL REPEATABLE READ;" + settings(p.patience) + lockTimeout(answerWithin/2) + "LOCK TABLE {outbox} IN ACCESS SHARE MODE"
+	if _, err := conn.Exec(ctx, p.table.sql(begin)); err != nil {
 		return err
 	}
 	if err := p.findNews(ctx, conn); err != nil {
@@ -181,8 +208,11 @@ func (p *pump) read(ctx context.Context, conn *pgx.Conn, flights *[]*flight) err
 		return err
 	}
 	for name, t := range p.topics { // in random order, so each topic gets its turn
-		if p.ready(t) {
-			f, err := p.next(ctx, conn, t)
+		if !t.flying {
+			t.rejoin(false)
+		}
+		if partition, s := p.ready(t); s != nil {
+			f, err := p.next(ctx, conn, t, partition, s)
 			if err != nil {
 				return err
 			}
@@ -190,7 +220,7 @@ func (p *pump) read(ctx context.Context, conn *pgx.Conn, flights *[]*flight) err
 				*flights = append(*flights, f)
 			}
 		}
-		if t.cursor == atEnd && !t.flying && len(t.holds) == 0 {
+		if t.main.cursor == atEnd && !t.flying && !t.passesRows() {
 			delete(p.topics, name)
 		}
 	}
@@ -227,21 +257,24 @@ func (p *pump) release(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// next returns the topic's next flight, or nil if the rows at its cursor are held or gone.
-func (p *pump) next(ctx context.Context, conn *pgx.Conn, t *topic) (*flight, error) {
-	f, err := p.choose(ctx, conn, t)
-	if err != nil {
+// next returns the next flight of a scan, or nil if the rows at its cursor are held or gone.
+func (p *pump) next(ctx context.Context, conn *pgx.Conn, t *topic, partition int32, s *scan) (*flight, error) {
+	t.mainFirst = partition != anyPartition
+	f := &flight{
+		topic: t.name, storage: p.seen.storage, scan: s, only: partition, apart: slices.Collect(maps.Keys(t.apart)), partitions: t.partitions,
+		retry: s.trouble != "", doubtful: p.isDoubtful(t, s),
+	}
+	if err := p.choose(ctx, conn, t, f); err != nil {
 		return nil, err
 	}
 	if len(f.rows) == 0 {
-		p.noteTrouble(t, f.trouble)
+		p.noteTrouble(t, s, f.trouble)
 		return nil, nil
 	}
 	if err := p.fill(ctx, conn, f); err != nil {
 		return nil, err
 	}
 	f.trouble = nil // it comes again after these rows
-	f.retry = t.trouble != ""
 	t.flying = true
 	p.count(f, +1)
 	return f, nil
@@ -249,90 +282,13 @@ func (p *pump) next(ctx context.Context, conn *pgx.Conn, t *topic) (*flight, err
 
 // count adds a flight to the room that is used, or takes it away.
 func (p *pump) count(f *flight, sign int) {
-	p.flights += sign
-	p.bytes += int64(sign) * f.bytes
-	if f.retry {
-		p.troubled += sign
+	p.all.add(f, sign)
+	if f.doubtful {
+		p.doubtful.add(f, sign)
 	}
 }
 
-// land takes the results of a flight.
-func (p *pump) land(f *flight) {
-	p.count(f, -1)
-	t := p.topic(f.topic)
-	t.flying = false
-	for i := range f.rows {
-		switch r := &f.rows[i]; {
-		case r.stored:
-			p.relay.health.published.Add(1)
-		case r.refusal != nil:
-			p.relay.cfg.Logger.Error("a row is refused, and holds up its key", "topic", f.topic, "seq", r.seq, "cause", r.refusal,
-				"remedy", "see: fanfold outbox status")
-			fallthrough // the next round finds its error in the table
-		default:
-			t.rewind(r.seq)
-		}
-	}
-	p.noteTrouble(t, f.trouble)
-	p.unsettled = append(p.unsettled, f)
-}
-
-// noteTrouble sets when a topic is tried again, and logs what has changed.
-func (p *pump) noteTrouble(t *topic, trouble error) {
-	log := p.relay.cfg.Logger
-	if trouble == nil {
-		if t.trouble != "" {
-			log.Info("the rows of a topic no longer wait", "topic", t.name)
-		}
-		t.trouble = ""
-		t.failures = 0
-		return
-	}
-	if t.trouble == "" {
-		t.since = time.Now()
-	}
-	if t.trouble == "" || t.failures%30 == 0 { // about once a minute
-		log.Warn("the rows of a topic wait, and the relay keeps trying", "topic", t.name, "cause", trouble)
-	}
-	t.trouble = trouble.Error()
-	t.retryAt = time.Now().Add(retries.Pause(t.failures))
-	t.failures++
-	t.limit = 16
-}
-
-// settle deletes the rows that are stored, and writes errors into the others.
-func (p *pump) settle(ctx context.Context, conn *pgx.Conn) error {
-	var statements strings.Builder
-	var args []any
-	// After a failover that loses transactions, or a TRUNCATE, a newer row may have the same seq.
-	change := func(f *flight, seqs []int64, statement, condition string) {
-		rows := among(len(args) + 1)
-		args = append(args, f.topic, seqs, seqs[0], seqs[len(seqs)-1], f.newest)
-		fmt.Fprintf(&statements, "%s WHERE %s AND created_at <= $%d %s;", statement, rows, len(args), condition)
-	}
-	mark := func(f *flight, seq int64, cause error, retrying bool) {
-		args = append(args, strings.ToValidUTF8(strings.ReplaceAll(cause.Error(), "\x00", ""), "?"))
-		set := fmt.Sprintf("($%d::text, %t)", len(args), retrying)
-		change(f, []int64{seq}, "UPDATE {outbox} SET (error, retrying) = "+set, "AND (error, retrying) IS DISTINCT FROM "+set)
-	}
-	for _, f := range p.unsettled {
-		if stored := f.seqs(func(r *row) bool { return r.stored }); len(stored) > 0 {
-			change(f, stored, "DELETE FROM {outbox}", "")
-		}
-		for _, r := range f.rows {
-			if r.refusal != nil {
-				mark(f, r.seq, r.refusal, false)
-			}
-		}
-		if waiting := f.seqs(func(r *row) bool { return !r.stored && r.refusal == nil }); f.trouble != nil && len(waiting) > 0 {
-			mark(f, waiting[0], f.trouble, true)
-		}
-	}
-	if len(args) > 0 {
-		if _, err := p.write(ctx, conn, p.patience, statements.String(), args...); err != nil {
-			return err
-		}
-	}
-	p.unsettled = nil
-	return nil
+func (r *room) add(f *flight, sign int) {
+	r.flights += sign
+	r.bytes += int64(sign) * f.bytes
 }

@@ -5,11 +5,11 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -27,36 +27,19 @@ const (
 // isRefused is true of a row that waits for a person.
 const isRefused = `(error IS NOT NULL AND NOT retrying)`
 
-// atEnd is the cursor of a topic that has no unread rows.
-const atEnd = math.MaxInt64
-
-// A topic is what the active relay knows about the rows of one topic. Each committed row before the cursor
-// is deleted, in the flight, or behind a hold.
-type topic struct {
-	name   string
-	cursor int64          // the lowest seq that may be unread
-	limit  int            // how many rows to look at next
-	holds  map[lane]int64 // the first refused row of each key
-	flying bool
-
-	trouble  string // why its last flight has failed; empty: it has not
-	since    time.Time
-	failures int
-	retryAt  time.Time
-}
-
-// rewind makes the topic's rows from seq on unread.
-func (t *topic) rewind(seq int64) { t.cursor = min(t.cursor, seq) }
-
 // A view is a snapshot of the database.
-type view struct {
-	snapshot string
-	server   string // changes if the server restarts or is replaced, and if the table is
-}
+type view struct{ snapshot, storage string }
+
+// storage names the table's rows. It changes if the server restarts or is replaced, and if the table is replaced, emptied
+// or rewritten.
+const storage = `concat(extract(epoch FROM pg_postmaster_start_time()), ' ', '{outbox}'::regclass::oid, ' ', pg_relation_filenode('{outbox}'))`
 
 func (p *pump) look(ctx context.Context, conn *pgx.Conn) (v view, err error) {
-	const query = `SELECT pg_current_snapshot()::text, concat(extract(epoch FROM pg_postmaster_start_time()), ' ', to_regclass($1)::oid)`
-	err = conn.QueryRow(ctx, query, p.table.quoted("")).Scan(&v.snapshot, &v.server)
+	var readOnly bool
+	err = conn.QueryRow(ctx, p.table.sql(`SELECT pg_current_snapshot()::text, `+storage+`, `+isReadOnly)).Scan(&v.snapshot, &v.storage, &readOnly)
+	if err == nil && readOnly {
+		err = pgconn.ErrReadOnlyConnection
+	}
 	return v, err
 }
 
@@ -83,7 +66,7 @@ func (p *pump) findNews(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	var rows pgx.Rows // its error comes again when it is read
-	if now.server == p.seen.server {
+	if now.storage == p.seen.storage {
 		rows, _ = conn.Query(ctx, p.table.sql(newRows), p.seen.snapshot)
 	} else {
 		rows, _ = conn.Query(ctx, p.table.sql(allTopics))
@@ -136,9 +119,9 @@ const nextRows = `SELECT seq, sha256(coalesce(key_bytes, convert_to(key, 'UTF8')
 		+ coalesce(octet_length(headers::text), 0) + octet_length(id)
 	FROM {outbox} WHERE topic = $1 AND seq >= $2 ORDER BY seq LIMIT $3`
 
-// choose moves the cursor over the next rows, and returns a flight of those that are not held, without contents.
-func (p *pump) choose(ctx context.Context, conn *pgx.Conn, t *topic) (*flight, error) {
-	f := &flight{topic: t.name}
+// choose moves the cursor of a flight's scan over the next rows. It adds those that are not held, without contents.
+func (p *pump) choose(ctx context.Context, conn *pgx.Conn, t *topic, f *flight) error {
+	s := f.scan
 	var (
 		seq, size int64
 		hash      []byte
@@ -147,9 +130,9 @@ func (p *pump) choose(ctx context.Context, conn *pgx.Conn, t *topic) (*flight, e
 		seen      int
 		full      bool
 	)
-	rows, _ := conn.Query(ctx, p.table.sql(nextRows), t.name, t.cursor, t.limit)
+	rows, _ := conn.Query(ctx, p.table.sql(nextRows), t.name, s.cursor, s.limit)
 	_, err := pgx.ForEachRow(rows, []any{&seq, &hash, &refused, &created, &size}, func() error {
-		full = full || len(f.rows) > 0 && (f.bytes+size > flightBytes || t.trouble != "")
+		full = full || len(f.rows) > 0 && (f.bytes+size > flightBytes || s.trouble != "")
 		if full {
 			return nil
 		}
@@ -174,15 +157,15 @@ func (p *pump) choose(ctx context.Context, conn *pgx.Conn, t *topic) (*flight, e
 			f.add(r, size, created)
 		}
 		seen++
-		t.cursor = seq + 1
+		s.cursor = seq + 1
 		return nil
 	})
-	if !full && seen < t.limit {
-		t.cursor = atEnd
+	if !full && seen < s.limit {
+		s.cursor = atEnd
 	} else {
-		t.limit = min(2*seen+16, flightRows)
+		s.limit = min(2*seen+16, flightRows)
 	}
-	return f, err
+	return err
 }
 
 // contents computes the delay with the database's clock, which has also set deliver_at.

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -53,6 +54,7 @@ func NewRelay(cfg Config) *Relay {
 	r.lease.holder = fmt.Sprintf("%s, process %d (%s)", host, os.Getpid(), rand.Text()[:8])
 	r.lease.Database = cfg.Database
 	r.sender.log = cfg.Logger
+	r.sender.throttled.Interval = time.Minute
 	r.sender.allowed = r.lease.held
 	r.sender.mu.routes = map[string]route{}
 	r.sender.mu.warned = map[string]queuewire.Fields{}
@@ -65,7 +67,7 @@ func NewRelay(cfg Config) *Relay {
 // Later it waits for such mistakes to be mended, as it does for outages.
 func (r *Relay) Run(ctx context.Context) error {
 	nodes := silence.NewWatch(nil)
-	options := slices.Concat(r.cfg.Kafka, []kgo.Opt{kgo.ClientID("fanfold-outbox"), kgo.ProduceRequestTimeout(storeWithin)})
+	options := slices.Concat(r.cfg.Kafka, []kgo.Opt{kgo.ClientID("fanfold-outbox"), kgo.ProduceRequestTimeout(storeWithin), kgo.WithHooks(&r.sender)})
 	for _, field := range []**kgo.Client{&r.sender.kafka, &r.sender.forRetries} {
 		kafka, err := nodes.NewClient(options...)
 		if err != nil {
@@ -88,7 +90,7 @@ func (r *Relay) Run(ctx context.Context) error {
 
 	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerWithin)
 	defer cancel()
-	if len(p.unsettled) > 0 {
+	if len(p.unsettled)+len(p.locked) > 0 {
 		if err := p.use(ending, answerWithin, p.settle); err != nil {
 			r.cfg.Logger.Warn("the last rows are not deleted, and will be published again", "cause", err)
 		}
@@ -126,7 +128,7 @@ func (r *Relay) work(ctx context.Context, p *pump, wake <-chan struct{}) {
 		switch {
 		case r.lease.held():
 			err = p.run(ctx)
-		case len(p.unsettled) > 0:
+		case len(p.unsettled)+len(p.locked) > 0:
 			err = p.use(ctx, p.patience, p.settle)
 		case r.health.failsFor(partRows) > 0: // giving up the lease has mended nothing
 			err = p.use(ctx, answerWithin, p.check)
@@ -141,8 +143,13 @@ func (r *Relay) work(ctx context.Context, p *pump, wake <-chan struct{}) {
 // keepLease competes for the lease. A relay that cannot work leaves it to one that may have better luck.
 func (r *Relay) keepLease(ctx context.Context, wake chan<- struct{}) {
 	role := ""
+	var yielded time.Time // for want of a right; the other relays may lack it too, so that is done seldom
 	for ; ctx.Err() == nil; wait.For(ctx, renewEvery) {
-		if r.health.failsFor(partBrokers) > leaseLasts || r.lease.held() && r.health.failsFor(partRows) > longestStall {
+		forbidden := r.health.isForbidden() && time.Since(yielded) > time.Minute
+		if forbidden {
+			yielded = time.Now()
+		}
+		if forbidden || r.health.failsFor(partBrokers) > leaseLasts || r.lease.held() && r.health.failsFor(partRows) > longestStall {
 			r.lease.resign(ctx)
 			role = ""
 			wait.For(ctx, 2*renewEvery)
@@ -151,14 +158,14 @@ func (r *Relay) keepLease(ctx context.Context, wake chan<- struct{}) {
 		if !r.lease.held() && r.health.failsFor(partBrokers) > 0 {
 			continue
 		}
-		err := r.lease.renew(ctx)
+		err := r.lease.renew(ctx, strings.Join(r.health.faultTexts(partLease), "; "))
 		r.health.report(ctx, partLease, err)
 		if err != nil {
 			continue
 		}
 		if now := r.role(); now != role {
 			role = now
-			r.health.roundDone(nil)
+			r.health.roleChanged()
 			r.cfg.Logger.Info("this relay is "+role, "table", r.cfg.Database.table.String(), "name", r.lease.holder)
 		}
 		select {
@@ -192,12 +199,16 @@ func (r *Relay) countRows(ctx context.Context) {
 	l := link{Database: r.cfg.Database}
 	defer l.close()
 	for ctx.Err() == nil {
-		began := time.Now()
+		var began time.Time
 		var topics []TopicStatus
-		err := l.use(ctx, time.Minute, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		err := l.use(ctx, time.Minute, guarded(time.Minute, func(ctx context.Context, conn *pgx.Conn) (err error) {
+			if _, err := conn.Exec(ctx, l.table.sql("LOCK TABLE {outbox} IN ACCESS SHARE MODE")); err != nil {
+				return err
+			}
+			began = time.Now() // waiting for a migration is no work
 			topics, err = l.countTopics(ctx, conn)
 			return err
-		})
+		}))
 		r.health.report(ctx, partCount, err)
 		pause := countEvery
 		if err == nil {

@@ -30,8 +30,10 @@ type row struct {
 	key, value []byte
 	headers    []record.RecordHeader
 
-	stored  bool
-	refusal error // why it cannot be published as it is
+	partition int32 // to which it was sent
+	passed    bool  // it is of another scan
+	stored    bool
+	refusal   error // why it cannot be published as it is
 }
 
 // headersOf returns the headers that the Go library's Publish gives to such a message.
@@ -75,7 +77,7 @@ func parseHeaders(column []byte) (headers []record.RecordHeader, err error) {
 	}
 	var list []queuewire.OutboxHeader
 	if err := json.Unmarshal(column, &list); err != nil {
-		return nil, err
+		return nil, errors.New("the key and the value of each must be strings")
 	}
 	for _, h := range list {
 		var value []byte

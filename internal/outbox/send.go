@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/time/rate"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -32,13 +33,23 @@ const (
 
 // A flight is rows of one topic that are sent together, in the order of seq. A topic has one at a time.
 type flight struct {
-	topic  string
-	rows   []row
-	bytes  int64
-	newest time.Time // the latest created_at
-	retry  bool      // the topic's last flight has failed
+	topic   string
+	rows    []row
+	bytes   int64
+	newest  time.Time // the latest created_at
+	storage string    // of the view in which they were read
 
-	trouble error // why rows are left that are not to blame for it
+	scan     *scan // only the pump uses it
+	retry    bool  // the scan's last flight has failed
+	doubtful bool
+	// only is the partition of its scan. The main scan passes the keys of the partitions in apart.
+	only       int32
+	apart      []int32
+	partitions int // of the topic; the sender corrects it
+
+	trouble  error           // why rows are left that are not to blame for it
+	failed   map[int32]error // of the main scan: the partitions that have a trouble of their own
+	outdated bool            // nothing was sent, because the topic has other partitions than those that are set apart
 }
 
 func (f *flight) add(r row, size int64, created time.Time) {
@@ -73,6 +84,7 @@ type sender struct {
 	forRetries *kgo.Client
 	log        *slog.Logger
 	allowed    func() bool // whether the relay still has the lease
+	throttled  rate.Sometimes
 	mu         struct {
 		sync.Mutex
 		routes map[string]route
@@ -91,55 +103,104 @@ func (s *sender) send(ctx context.Context, f *flight) {
 		return
 	}
 	s.mu.Lock()
-	delete(s.mu.routes, f.topic)
+	if blamesPartition(err) {
+		s.mu.routes[f.topic] = route{}
+	} else {
+		delete(s.mu.routes, f.topic)
+	}
 	s.mu.Unlock()
 	switch {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		f.trouble = fmt.Errorf("there is no topic %s; create it with: fanfold queue create %[1]s", f.topic)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		f.trouble = fmt.Errorf("the relay's user needs the right to write topic %s", f.topic)
+		f.trouble = errors.New(needsRight + f.topic)
 	default:
 		f.trouble = err
 	}
 }
 
+// needsRight begins the trouble of a topic that this relay may not write.
+const needsRight = "the relay's user needs the right to write topic "
+
+// knows reports whether a topic was found, and has not failed as a whole since.
+func (s *sender) knows(topic string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, known := s.mu.routes[topic]
+	return known
+}
+
 // sendBy sends the rows of all partitions side by side. It returns the first error.
 func (s *sender) sendBy(ctx context.Context, f *flight, to route) error {
-	byKey := kgo.StickyKeyPartitioner(nil).ForTopic(f.topic) // as the libraries and Kafka's Java client choose
-	withoutKey := to.anyPartition()
-	batches := make([]batch, len(to.leaders))
-	for i := range f.rows {
-		r := &f.rows[i]
-		partition := withoutKey
-		if r.key != nil {
-			partition = byKey.Partition(&kgo.Record{Key: r.key}, len(batches))
-		}
-		batches[partition].partition = int32(partition)
-		batches[partition].rows = append(batches[partition].rows, r)
+	if f.outdated = len(f.apart) > 0 && f.partitions != len(to.leaders); f.outdated {
+		return nil
 	}
-	batches = slices.DeleteFunc(batches, func(b batch) bool { return len(b.rows) == 0 })
+	f.partitions = len(to.leaders)
+	batches := f.batches(to)
 	refused := map[lane]int64{} // before they were sent; such a row's key was not read
 	for _, r := range slices.Backward(f.rows) {
 		if r.refusal != nil {
 			refused[r.lane] = r.seq
 		}
 	}
-	return cmp.Or(wait.Each(batches, partitionsAtOnce, func(b batch) error {
+	errs := wait.Each(batches, partitionsAtOnce, func(b batch) error {
 		b.refused = maps.Clone(refused)
 		b.until = time.Now().Add(storeWithin)
 		return s.store(ctx, f, to, &b, b.rows)
-	})...)
-}
-
-// anyPartition prefers a partition that has a leader.
-func (r route) anyPartition() int {
-	first := rand.IntN(len(r.leaders))
-	for i := range r.leaders {
-		if partition := (first + i) % len(r.leaders); r.leaders[partition] >= 0 {
-			return partition
+	})
+	f.failed = map[int32]error{}
+	for i, err := range errs {
+		if f.only == anyPartition && blamesPartition(err) {
+			f.failed[batches[i].partition] = err
 		}
 	}
-	return first
+	return cmp.Or(errs...)
+}
+
+// batches gives each row its partition, and returns those of the flight's scan.
+func (f *flight) batches(to route) []batch {
+	byKey := kgo.StickyKeyPartitioner(nil).ForTopic(f.topic) // as the libraries and Kafka's Java client choose
+	withoutKey := to.withoutKey(f.apart)
+	batches := make([]batch, len(to.leaders))
+	for i := range f.rows {
+		r := &f.rows[i]
+		r.partition = withoutKey
+		scan := anyPartition
+		if r.key != nil {
+			r.partition = int32(byKey.Partition(&kgo.Record{Key: r.key}, len(batches)))
+		}
+		if slices.Contains(f.apart, r.partition) {
+			scan = r.partition
+		}
+		if r.passed = scan != f.only; !r.passed {
+			batches[r.partition].partition = r.partition
+			batches[r.partition].rows = append(batches[r.partition].rows, r)
+		}
+	}
+	return slices.DeleteFunc(batches, func(b batch) bool { return len(b.rows) == 0 })
+}
+
+// withoutKey chooses a partition that is not set apart. It prefers one that has a leader.
+func (r route) withoutKey(apart []int32) (chosen int32) {
+	first := rand.IntN(len(r.leaders))
+	for i := range r.leaders {
+		partition := int32((first + i) % len(r.leaders))
+		if slices.Contains(apart, partition) {
+			continue
+		}
+		if chosen = partition; r.leaders[partition] >= 0 {
+			break
+		}
+	}
+	return chosen
+}
+
+var errNoLeader = errors.New("has no leader")
+
+// blamesPartition reports whether an error may spare the topic's other partitions. A full queue has its limit in each.
+func blamesPartition(err error) bool {
+	codes := []error{errNoLeader, kerr.PolicyViolation, kerr.NotEnoughReplicas, kerr.KafkaStorageError, kerr.NotLeaderForPartition, kerr.RequestTimedOut}
+	return slices.ContainsFunc(codes, func(code error) bool { return errors.Is(err, code) })
 }
 
 // A batch is the rows of a flight for one partition.
@@ -194,7 +255,7 @@ func blamesContents(err error) bool {
 func (s *sender) produce(ctx context.Context, f *flight, to route, partition int32, rows []*row) error {
 	leader := to.leaders[partition]
 	if leader < 0 {
-		return fmt.Errorf("partition %d has no leader", partition)
+		return fmt.Errorf("partition %d %w", partition, errNoLeader)
 	}
 	records, err := encode(rows)
 	if err != nil {
@@ -283,6 +344,13 @@ func (s *sender) route(ctx context.Context, topic string) (route, error) {
 	return to, nil
 }
 
+// OnBrokerThrottle is called by franz-go. Without it a quota would look like brokers that do not answer.
+func (s *sender) OnBrokerThrottle(_ kgo.BrokerMetadata, pause time.Duration, _ bool) {
+	s.throttled.Do(func() {
+		s.log.Warn("a quota of the relay's user slows it down", "pause", pause, "remedy", "see: fanfold quota list")
+	})
+}
+
 // metadata asks any broker about some topics, or about none.
 func (s *sender) metadata(ctx context.Context, topics ...kmsg.MetadataRequestTopic) (*kmsg.MetadataResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
@@ -303,6 +371,7 @@ var ignoredWarnings = []struct {
 	{queuewire.FieldID, headerID, "a queue has no deduplication, so a job may run twice after a crash, unless its workers use Idempotent", "--dedup-window 1h"},
 	{queuewire.FieldPriority, queuewire.HeaderPriority, "a queue ignores the priority of rows", "--priorities"},
 	{queuewire.FieldTTL, queuewire.HeaderTTL, "a queue ignores the time to live of rows", "--ttl-headers"},
+	{queuewire.FieldDelay, headerAfter, "a queue ignores deliver_at, and runs the jobs at once", "--delays"},
 }
 
 // warn says once for each topic what its queues ignore.
@@ -314,7 +383,7 @@ func (s *sender) warn(f *flight, to route) {
 		uses := func(r row) bool { return slices.ContainsFunc(r.headers, named) }
 		if to.ignored&^s.mu.warned[f.topic]&w.field != 0 && slices.ContainsFunc(f.rows, uses) {
 			s.mu.warned[f.topic] |= w.field
-			s.log.Warn(w.text, "topic", f.topic, "remedy", "fanfold queue create "+f.topic+" "+w.flag)
+			s.log.Warn(w.text, "topic", f.topic, "remedy", "for each group that fanfold queue list shows: fanfold queue create "+f.topic+" --group GROUP "+w.flag)
 		}
 	}
 }

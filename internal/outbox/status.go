@@ -12,9 +12,10 @@ const MaxErrors = 100
 
 // Status is what the tables say about an outbox.
 type Status struct {
-	Relay  string        `json:"relay"` // the active one; empty: there is none
-	Topics []TopicStatus `json:"topics"`
-	Errors []RowError    `json:"errors"`
+	Relay   string        `json:"relay"`                   // the active one; empty: there is none
+	Problem string        `json:"relay_problem,omitempty"` // why it does not work
+	Topics  []TopicStatus `json:"topics"`
+	Errors  []RowError    `json:"errors"`
 }
 
 // TopicStatus counts the rows of a topic.
@@ -51,21 +52,24 @@ func (d Database) countTopics(ctx context.Context, conn *pgx.Conn) ([]TopicStatu
 
 // Status reads the tables. It needs no relay.
 func (d Database) Status(ctx context.Context) (s Status, err error) {
-	const relay = `SELECT holder FROM {lease} WHERE expires_at > clock_timestamp()`
+	const relay = `SELECT holder, problem FROM {lease} WHERE expires_at > clock_timestamp()`
 	const failed = `SELECT topic, seq, left(id, 200), coalesce(left(key, 200), substr(key_bytes, 1, 99)::text, ''), error, retrying
 		FROM {outbox} WHERE error IS NOT NULL ORDER BY retrying DESC, seq LIMIT $1`
-	err = d.once(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	err = d.once(ctx, guarded(longestPatience, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		if err := d.locate(ctx, conn); err != nil {
+			return err
+		}
 		if s.Topics, err = d.countTopics(ctx, conn); err != nil {
 			return err
 		}
-		err = conn.QueryRow(ctx, d.table.sql(relay)).Scan(&s.Relay)
+		err = conn.QueryRow(ctx, d.table.sql(relay)).Scan(&s.Relay, &s.Problem)
 		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 			return err
 		}
 		rows, _ := conn.Query(ctx, d.table.sql(failed), MaxErrors)
 		s.Errors, err = pgx.CollectRows(rows, pgx.RowToStructByPos[RowError])
 		return err
-	})
+	}))
 	return s, err
 }
 
@@ -73,10 +77,10 @@ func (d Database) Status(ctx context.Context) (s Status, err error) {
 func (d Database) Retry(ctx context.Context, topic string, seqs []int64) (count int64, err error) {
 	const statement = `UPDATE {outbox} SET error = NULL WHERE ` + isRefused + `
 		AND $1::text IN ('', topic) AND (cardinality($2::bigint[]) = 0 OR seq = ANY($2::bigint[]))`
-	err = d.once(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = d.once(ctx, guarded(longestPatience, func(ctx context.Context, conn *pgx.Conn) error {
 		changed, err := conn.Exec(ctx, d.table.sql(statement), topic, append([]int64{}, seqs...))
 		count = changed.RowsAffected()
 		return err
-	})
+	}))
 	return count, err
 }

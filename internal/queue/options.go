@@ -84,7 +84,7 @@ func (s *Service) IgnoredFields(topic string) queuewire.Fields {
 		if e.Topic != topic {
 			break
 		}
-		all = queuewire.FieldPriority | queuewire.FieldTTL | queuewire.FieldID
+		all = queuewire.FieldPriority | queuewire.FieldTTL | queuewire.FieldID | queuewire.FieldDelay
 		c := s.QueueConfig(e.Key())
 		if c.Priorities {
 			used |= queuewire.FieldPriority
@@ -94,6 +94,9 @@ func (s *Service) IgnoredFields(topic string) queuewire.Fields {
 		}
 		if c.DedupMillis > 0 {
 			used |= queuewire.FieldID
+		}
+		if c.Delays {
+			used |= queuewire.FieldDelay
 		}
 	}
 	return all &^ used

@@ -35,6 +35,7 @@ const (
 	FieldPriority Fields = 1 << iota
 	FieldTTL
 	FieldID
+	FieldDelay
 )
 
 // AskIgnored marks a topic in a Metadata request. Whoever may publish to a topic may ask that.

@@ -77,6 +77,10 @@ func newServer(t testing.TB) *Server {
 	s := &Server{Address: address, t: t, dir: dir}
 	t.Cleanup(func() {
 		s.stop()
+		if t.Failed() {
+			text, _ := os.ReadFile(filepath.Join(dir, "log")) // a server that never started has none
+			t.Logf("the log of the server at %s ends with:\n%s", address, text[max(0, len(text)-2000):])
+		}
 		must(t, os.RemoveAll(dir))
 	})
 	return s

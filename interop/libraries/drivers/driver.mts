@@ -1,4 +1,5 @@
 // Carries out a Plan of ../plan.go with the library for TypeScript.
+import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BatchError, Fanfold, FanfoldError, type Job, publishTx, Reject, RetryAfter, Snooze } from "fanfold";
@@ -77,6 +78,7 @@ const verbs: Record<string, () => Promise<void>> = {
         for (const { data, ...options } of plan.messages.map(message)) await publishTx(db, queue, data, { ...options, table: plan.table });
         await db.query(end);
       }
+      await assert.rejects(publishTx(db, queue, "outside a transaction", { table: plan.table }), /no transaction/);
     } finally {
       await db.end();
     }

@@ -6,6 +6,7 @@ The name of a driver for PostgreSQL there says how it fills an outbox.
 
 import asyncio
 import base64
+import contextlib
 import importlib
 import json
 import os
@@ -124,6 +125,10 @@ def fill_outbox(driver: str) -> None:
         for message in PLAN["messages"]:
             publish_tx(db, QUEUE, data_of(message), table=PLAN["table"], **options_of(message))
         end()
+    if driver.startswith("psycopg"):
+        db.autocommit = True
+        with contextlib.suppress(ValueError):  # the test would count the row
+            publish_tx(db, QUEUE, "outside a transaction", table=PLAN["table"])
     db.close()
 
 

@@ -28,36 +28,49 @@ export async function publishTx<T>(tx: Transaction, topic: string, data: T, opti
   const { table = "fanfold_outbox", key, id, delay, priority, ttl, headers, ...rest } = checkOptions(options);
   refuseUnknown(rest);
   if (typeof tx?.query !== "function" || "idleCount" in tx) {
-    throw new TypeError("publishTx needs the client of a transaction, such as that of pool.connect(), and not a pool");
+    throw new TypeError("publishTx needs the client of a transaction, with pg's query(text, values), and not a pool");
   }
   if (!TABLE.test(table)) throw new TypeError(`the table is ${inspect(table)}; it must be NAME or SCHEMA.NAME, of a-z, 0-9 and _`);
   if (!TOPIC.test(checkString("the topic", topic))) throw new TypeError(`the topic is ${inspect(topic)}, which is no valid name`);
 
   const [value, all] = contentOf(data, headers, undefined);
-  const jobId = checkString("id", id || all["fanfold.id"] || all.ce_id || randomUUID());
+  const jobId = checkString("id", id ?? all["fanfold.id"] ?? all.ce_id ?? randomUUID());
+  if (jobId === "") throw new TypeError("id is empty; it must be at least one character");
+  const eventId = checkString("the header ce_id", all.ce_id || jobId);
   delete all["fanfold.id"];
   delete all.ce_id;
-  if (ttl) all["fanfold.ttl"] = String(millis("ttl", ttl, 3650));
-  const list = JSON.stringify(Object.entries(all).map(([name, text]) => headerOf(name, text)));
+  if (eventId !== jobId) all["fanfold.id"] = jobId;
+  if (ttl === 0) throw new RangeError("ttl is 0; it must be longer, or undefined");
+  if (ttl !== undefined && ttl !== null) all["fanfold.ttl"] = String(millis("ttl", ttl, 3650));
+  const given = Object.entries(all).filter(([, text]) => text !== undefined);
+  const list = JSON.stringify(given.map(([name, text]) => headerOf(name, text)));
   const body = value.value_encoding ? bytesOf(value) : (value.value ?? "");
   const keyText = key === undefined || key === null ? null : checkString("key", key);
-  const size = [keyText ?? "", body, list, jobId].reduce((sum, part) => sum + Buffer.byteLength(part), 0);
+  const size = [keyText ?? "", body, list, eventId].reduce((sum, part) => sum + Buffer.byteLength(part), 0);
   if (size > MAX_ROW_BYTES) throw new RangeError(`the job has ${size} bytes, and the relay publishes at most ${MAX_ROW_BYTES}`);
 
+  const level = checkInteger("priority", priority ?? 0, 0, 255);
+  const wait = delay === undefined || delay <= 0 ? null : millis("delay", delay, 365);
+  const values = [topic, ...textOrBytes(keyText), ...textOrBytes(body), list, eventId, level, wait];
+
+  const quoted = `"${table.replace(".", '"."')}"`;
+  await requireTransaction(tx, quoted);
   await tx.query(
-    `INSERT INTO "${table.replace(".", '"."')}" (topic, key, key_bytes, value, value_bytes, headers, id, priority, deliver_at)
+    `INSERT INTO ${quoted} (topic, key, key_bytes, value, value_bytes, headers, id, priority, deliver_at)
       VALUES ($1, $2, $3, $4, $5, $6::text::jsonb, $7, $8, clock_timestamp() + $9::float8 * interval '1 millisecond')`,
-    [
-      topic,
-      ...textOrBytes(keyText),
-      ...textOrBytes(body),
-      list,
-      jobId,
-      checkInteger("priority", priority ?? 0, 0, 255),
-      delay === undefined || delay <= 0 ? null : millis("delay", delay, 365),
-    ],
+    values,
   );
   return jobId;
+}
+
+/** Takes the lock that the INSERT would take, which PostgreSQL refuses outside a transaction. */
+async function requireTransaction(tx: Transaction, table: string): Promise<void> {
+  try {
+    await tx.query(`LOCK TABLE ${table} IN ROW EXCLUSIVE MODE`, []);
+  } catch (cause) {
+    if ((cause as { code?: unknown }).code !== "25P01") throw cause;
+    throw new TypeError("publishTx has got a connection that is in no transaction; send BEGIN on the same connection first", { cause });
+  }
 }
 
 function checkString(name: string, text: unknown): string {

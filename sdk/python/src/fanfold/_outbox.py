@@ -8,7 +8,8 @@ import json
 import math
 import re
 import uuid
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from ._options import PublishOptions
@@ -35,10 +36,11 @@ def publish_tx(
     Args:
         tx: A cursor or connection of psycopg 2, psycopg 3 or Django, or a Connection or Session of SQLAlchemy.
     """
-    if inspect.iscoroutinefunction(getattr(tx, "execute", None)):
+    if _is_async(tx):
         raise TypeError(f"a {type(tx).__name__} is for asyncio; write: await publish_tx_async(...)")
     row = _Row(table, topic, Message(data, **options))
-    row.insert(tx)
+    with _explained():
+        row.insert(tx)
     return row.id
 
 
@@ -46,16 +48,38 @@ async def publish_tx_async(
     tx: Any, topic: str, data: object, *, table: str = DEFAULT_TABLE, **options: Unpack[PublishOptions]
 ) -> str:
     """Like publish_tx, for a connection of asyncpg, and for the async classes of psycopg 3 and SQLAlchemy."""
-    if hasattr(tx, "acquire") or not inspect.iscoroutinefunction(getattr(tx, "execute", None)):
+    if hasattr(tx, "acquire") or not _is_async(tx):
         raise TypeError(f"publish_tx_async needs the async connection of a transaction, not a {type(tx).__name__}")
     row = _Row(table, topic, Message(data, **options))
-    if hasattr(tx, "run_sync"):  # SQLAlchemy
-        await tx.run_sync(row.insert)
-    elif hasattr(tx, "fetchval"):  # asyncpg
-        await tx.execute(row.statement(numbered=True), *row.values)
-    else:
-        await tx.execute(row.statement(numbered=False), row.values)
+    if hasattr(tx, "get_bind"):  # a session of SQLAlchemy
+        tx = await tx.connection()
+    with _explained():
+        if hasattr(tx, "run_sync"):  # SQLAlchemy
+            await tx.run_sync(row.insert)
+        elif hasattr(tx, "fetchval"):  # asyncpg
+            for statement, values in row.statements(numbered=True):
+                await tx.execute(statement, *values)
+        else:
+            for statement, values in row.statements(numbered=False):
+                await tx.execute(statement, values)
     return row.id
+
+
+def _is_async(tx: object) -> bool:
+    # Before Python 3.12, the methods of a connection from asyncpg's pool do not show that they are.
+    return hasattr(tx, "fetchval") or inspect.iscoroutinefunction(getattr(tx, "execute", None))
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    """Says what PostgreSQL's refusal of the lock means. Django and SQLAlchemy wrap the driver's error."""
+    try:
+        yield
+    except Exception as error:
+        codes = [getattr(e, name, None) for e in (error, error.__cause__) for name in ("sqlstate", "pgcode")]
+        if "25P01" in codes:
+            raise ValueError("this connection is in no transaction; begin one, in Django with atomic()") from error
+        raise
 
 
 class _Row:
@@ -70,36 +94,50 @@ class _Row:
         if type(priority) is not int or not 0 <= priority <= 255:
             raise ValueError(f"priority is {priority!r}; it must be a whole number from 0 to 255")
         fields, headers = content_of(message, None)
-        given = [message.id, headers.pop("fanfold.id", None), headers.pop("ce_id", None)]
-        self.id = _string("id", next(filter(None, given), str(uuid.uuid4())))
-        if message.ttl:
+        event_id = headers.pop("ce_id", None)
+        given = [message.id, headers.pop("fanfold.id", None), event_id, str(uuid.uuid4())]
+        self.id = _string("id", next(one for one in given if one is not None))
+        if not self.id:
+            raise ValueError("id is empty; it must be at least one character")
+        event_id = _string("the header ce_id", event_id or self.id)
+        if event_id != self.id:
+            headers["fanfold.id"] = self.id
+        if message.ttl is not None:
+            if not seconds("ttl", message.ttl):
+                raise ValueError("ttl is 0; it must be longer, or None")
             headers["fanfold.ttl"] = str(_millis("ttl", message.ttl, 3650))
         listed = json.dumps([_header(name, text) for name, text in headers.items()], ensure_ascii=False)
         body = bytes_of(fields)
         key = None if message.key is None else _string("key", message.key).encode()
-        size = len(key or b"") + len(body) + len(listed.encode()) + len(self.id.encode())
+        size = len(key or b"") + len(body) + len(listed.encode()) + len(event_id.encode())
         if size > MAX_ROW_BYTES:
             raise ValueError(f"the job has {size} bytes, and the relay publishes at most {MAX_ROW_BYTES}")
         delay = _millis("delay", not_negative(message.delay or 0), 365) or None
         self.table = table.replace(".", '"."')
-        self.values = (topic, *_text_or_bytes(key), *_text_or_bytes(body), listed, self.id, priority, delay)
+        self.values = (topic, *_text_or_bytes(key), *_text_or_bytes(body), listed, event_id, priority, delay)
 
-    def statement(self, *, numbered: bool) -> str:
+    def statements(self, *, numbered: bool) -> list[tuple[str, tuple[object, ...]]]:
+        """The lock is the one that the INSERT would take. PostgreSQL refuses it outside a transaction."""
         marks = [f"${n + 1}" if numbered else "%s" for n in range(len(self.values))]
         values = "{}, {}, {}, {}, {}, {}::text::jsonb, {}, {}, clock_timestamp() + {}::float8 * interval '1 ms'"
         columns = "topic, key, key_bytes, value, value_bytes, headers, id, priority, deliver_at"
-        return f'INSERT INTO "{self.table}" ({columns}) VALUES ({values.format(*marks)})'
+        return [
+            (f'LOCK TABLE "{self.table}" IN ROW EXCLUSIVE MODE', ()),
+            (f'INSERT INTO "{self.table}" ({columns}) VALUES ({values.format(*marks)})', self.values),
+        ]
 
     def insert(self, tx: Any) -> None:
         if hasattr(tx, "get_bind"):  # a Session of SQLAlchemy
             tx = tx.connection()
         if hasattr(tx, "exec_driver_sql"):
-            tx.exec_driver_sql(self.statement(numbered=tx.dialect.paramstyle == "numeric_dollar"), self.values)
+            for statement, values in self.statements(numbered=tx.dialect.paramstyle == "numeric_dollar"):
+                tx.exec_driver_sql(statement, values)
         elif hasattr(tx, "fetchone"):
-            tx.execute(self.statement(numbered=False), self.values)
+            for statement, values in self.statements(numbered=False):
+                tx.execute(statement, values)
         elif hasattr(tx, "cursor"):
             with closing(tx.cursor()) as cursor:
-                cursor.execute(self.statement(numbered=False), self.values)
+                self.insert(cursor)
         else:
             raise TypeError(f"publish_tx needs the cursor or connection of a transaction, not a {type(tx).__name__}")
 

@@ -1,0 +1,84 @@
+package outbox
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// errAddress does not quote the address: nobody can tell which part of a malformed one is the password.
+var errAddress = errors.New("the database's address cannot be read; write postgres://USER:PASSWORD@HOST:PORT/NAME?sslmode=MODE, " +
+	"with %40 for @, %2F for /, %3F for ?, %23 for #, %20 for a space and %25 for % in each part")
+
+var (
+	// MayHoldPassword matches a text that must not be shown.
+	MayHoldPassword = regexp.MustCompile(`(?is):.*@|password\s*=`)
+	settingName     = regexp.MustCompile(`^[\w.]+$`)
+)
+
+// NewDatabase reads a URL or libpq's keywords. The variables PGHOST, PGPASSWORD and so on fill in the rest.
+func NewDatabase(address string, table Table) (Database, error) {
+	config, err := parseAddress(address)
+	if err != nil {
+		return Database{}, err
+	}
+	plain := slices.ContainsFunc(config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil })
+	return Database{address: address, name: cmp.Or(config.Database, config.User), needsTLS: config.TLSConfig != nil && !plain, table: table}, nil
+}
+
+// parseAddress also reads the files with the password and the certificates.
+func parseAddress(address string) (*pgx.ConnConfig, error) {
+	if ambiguous(address) {
+		return nil, errAddress
+	}
+	config, err := pgx.ParseConfig(address)
+	if file, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, fmt.Errorf("a file that the database's address names, such as sslrootcert, cannot be read: %w", file.Err)
+	}
+	if err != nil || misread(config) {
+		return nil, errAddress
+	}
+	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // it names no statement, and parses it in each execution
+	config.RuntimeParams["client_encoding"] = "UTF8"
+	config.RuntimeParams["standard_conforming_strings"] = "on"
+	if config.RuntimeParams["application_name"] == "" {
+		config.RuntimeParams["application_name"] = "fanfold outbox"
+	}
+	if config.ConnectTimeout == 0 {
+		config.ConnectTimeout = answerWithin
+	}
+	if config.ValidateConnect == nil { // of several hosts, it finds the primary
+		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	}
+	return config, nil
+}
+
+// ambiguous reports whether a part of the password could be taken for a host or another name, which errors show.
+func ambiguous(address string) bool {
+	scheme, rest, isURL := strings.Cut(address, "://")
+	if !isURL || strings.Contains(scheme, "=") {
+		return false
+	}
+	if scheme != "postgres" && scheme != "postgresql" {
+		return true
+	}
+	at := strings.LastIndex(rest, "@")
+	return at >= 0 && strings.ContainsAny(rest[:at], "@/?#")
+}
+
+// misread reports whether a password has ended up in another part, as after an empty user= or with a slash too few.
+func misread(config *pgx.ConnConfig) bool {
+	for name, value := range config.RuntimeParams {
+		if !settingName.MatchString(name) || MayHoldPassword.MatchString(value) {
+			return true
+		}
+	}
+	return strings.Contains(config.User, ":") || slices.ContainsFunc([]string{config.Host, config.User, config.Database}, MayHoldPassword.MatchString)
+}

@@ -220,7 +220,7 @@ func (m *mirrorCall) promote(ctx context.Context) ([]mirrorwire.Mirror, error) {
 		if err != nil {
 			return "", err
 		}
-		return t.Name, p.Promote(t, m.Promote[i].Ends)
+		return t.Name, p.Promote(t, &m.Promote[i])
 	})
 	if p == nil || m.DryRun {
 		return mirrors, err

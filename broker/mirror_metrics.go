@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // mirrorMetrics shows what the metadata has of mirrors. They are the broker's metrics and not the command's, so that
@@ -48,6 +49,8 @@ func (m *mirrorMetrics) collect(node Node, ch chan<- prometheus.Metric) {
 		if !s.Promoted() {
 			ch <- prometheus.MustNewConstMetric(m.lag, prometheus.GaugeValue, float64(s.Progress.Lag), topic)
 			ch <- prometheus.MustNewConstMetric(m.behind, prometheus.GaugeValue, s.Behind(now).Seconds(), topic)
+		}
+		if !s.Promoted() && s.Configs[setting.DeleteFinished] != "true" { // finished jobs are no loss
 			ch <- prometheus.MustNewConstMetric(m.lost, prometheus.CounterValue, float64(s.Lost), topic)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -84,6 +85,10 @@ func (a *app) readSecurity() (admin.Security, error) {
 		}
 		if len(from.Brokers) > 0 && !a.brokersGiven {
 			a.brokers = from.Brokers
+		}
+		byEnvironment := a.brokersSet != "" && a.brokersSet != fromFlagName && !a.given("brokers", "")
+		if byEnvironment && len(from.Brokers) > 0 && !slices.ContainsFunc(from.Brokers, func(b string) bool { return slices.Contains(a.brokers, b) }) {
+			fmt.Fprintf(a.stderr, "fanfold: warning: it connects to %s, because FANFOLD_BROKERS goes before the bootstrap.servers of %s\n", a.brokersSet, f.file)
 		}
 	}
 	s := admin.Security{User: from.User, Password: from.Password, Mechanism: from.Mechanism}

@@ -55,7 +55,8 @@ func addFromFlags(cmd *cobra.Command, usage string) *fromFlags {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&s.brokers, "from", nil, usage)
 	flags.StringVar(&s.user, "from-user", os.Getenv("FANFOLD_FROM_USER"), "`NAME` to log in with at the source (environment: FANFOLD_FROM_USER)")
-	flags.StringVar(&s.passwordFile, "from-password-file", "", "`FILE` with that password; without it, FANFOLD_FROM_PASSWORD in the environment counts, or a question")
+	flags.StringVar(&s.passwordFile, "from-password-file", os.Getenv("FANFOLD_FROM_PASSWORD_FILE"),
+		"`FILE` with that password (environment: FANFOLD_FROM_PASSWORD_FILE); without it, FANFOLD_FROM_PASSWORD in the environment counts, or a question")
 	flags.StringVar(&s.authorities, "from-tls-ca", os.Getenv("FANFOLD_FROM_TLS_CA"),
 		"encrypt for the source, and trust the authorities in this PEM `FILE` (environment: FANFOLD_FROM_TLS_CA); system: those of this machine")
 	flags.StringVar(&s.cert, "from-tls-cert", "", "show the source the certificate in this PEM `FILE`")
@@ -64,6 +65,8 @@ func addFromFlags(cmd *cobra.Command, usage string) *fromFlags {
 		"`FILE` with the settings of a Kafka client of the source, such as client.properties (environment: FANFOLD_FROM_CLIENT_CONFIG)")
 	return s
 }
+
+const fromFlagName = "--from"
 
 // ofSource rewrites the advice in an error of connecting, which names the flags for this cluster.
 var ofSource = strings.NewReplacer(
@@ -74,9 +77,12 @@ var ofSource = strings.NewReplacer(
 // connectSource also returns the addresses that it has used. known are those for which no flag or file names any.
 func (a *app) connectSource(ctx context.Context, s *fromFlags, known []string) (*admin.Client, []string, error) {
 	source := &app{stdin: a.stdin, stderr: a.stderr, inTerminal: a.inTerminal, timeout: a.timeout, securityFlags: s.securityFlags, brokers: known}
+	if slices.ContainsFunc(s.brokers, func(address string) bool { return strings.Contains(address, "@") }) { // it would show a password
+		return nil, nil, usagef("--from takes HOST:PORT; give the login with --from-user and --from-password-file")
+	}
 	if len(s.brokers) > 0 {
 		source.brokers = s.brokers
-		source.brokersSet = "--from" // so that a file does not replace them
+		source.brokersSet = fromFlagName // so that a file does not replace them
 	}
 	_, err := source.clientSecurity()
 	if err == nil && (len(source.brokers) == 0 || slices.Contains(source.brokers, "")) {
@@ -93,8 +99,17 @@ func (a *app) connectSource(ctx context.Context, s *fromFlags, known []string) (
 	if _, wrong := errors.AsType[*usageError](err); wrong {
 		return nil, nil, usagef("%s", text)
 	}
-	return nil, nil, errors.New(text)
+	_, lost := errors.AsType[*admin.OutageError](err)
+	return nil, nil, &sourceError{text, lost}
 }
+
+// A sourceError says why there is no connection to the source.
+type sourceError struct {
+	text string
+	lost bool // it does not answer
+}
+
+func (e *sourceError) Error() string { return e.text }
 
 // choiceOf reads names and patterns of topics.
 func choiceOf(include, exclude []string) (mirror.Choice, error) {
@@ -102,7 +117,7 @@ func choiceOf(include, exclude []string) (mirror.Choice, error) {
 		if _, err := path.Match(pattern, ""); err != nil {
 			return mirror.Choice{}, usagef("pattern %q: a [ is not closed", pattern)
 		}
-		if strings.ContainsAny(pattern, ",|^$+()") && !strings.Contains(pattern, "[") || pattern == "" {
+		if strings.ContainsAny(pattern, ",|^$+()") && !strings.Contains(pattern, "[") || strings.Contains(pattern, `\`) || pattern == "" {
 			return mirror.Choice{}, usagef("%q is no topic and no pattern: write one for each topic, with * for any text, as in: orders 'pay.*'", pattern)
 		}
 	}
@@ -163,7 +178,7 @@ It keeps no state of its own: stop or kill it at any time, and start it again on
 any machine. It waits out an outage of either cluster, and says what is wrong.`,
 		Example: `  fanfold mirror run --from old.example:9092
   fanfold mirror run orders 'payments.*' --from old.example:9092 --rate 50MB
-  fanfold mirror run --exclude '*-repartition' --from-client-config client.properties`,
+  fanfold mirror run --exclude 'test-*' --from-client-config client.properties`,
 	}
 	f := addMirrorFlags(cmd)
 	cmd.Flags().Var(&f.rate, "rate", "read at most this many bytes in a second from the source, such as 50MB")

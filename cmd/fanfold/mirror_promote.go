@@ -40,9 +40,10 @@ behind that was.`,
 	cmd.Flags().Var((*durationFlag)(&opts.Quiet), "quiet-for", "how long the source must get no record")
 	cmd.Flags().BoolVar(&opts.Force, "force", false, "promote what is here, also if the source is lost, is not quiet or has more")
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "make the checks and show the result, but change nothing")
+	exclude := cmd.Flags().StringSlice("exclude", nil, "leave out the topics with this name or `PATTERN`; may be repeated")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, topics []string) error {
-		choice, err := choiceOf(topics, nil)
+		choice, err := choiceOf(topics, *exclude)
 		if err != nil {
 			return err
 		}
@@ -70,11 +71,11 @@ func (a *app) promote(ctx context.Context, flags *fromFlags, choice mirror.Choic
 	}
 	from := mirrors[0].Source.Brokers
 	source, _, err := a.connectSource(ctx, flags, from)
-	_, wrong := errors.AsType[*usageError](err)
+	failure, failed := errors.AsType[*sourceError](err)
 	switch {
 	case err == nil:
 		defer source.Close()
-	case wrong || errors.Is(err, admin.ErrInterrupted):
+	case !failed, !failure.lost && !opts.Force:
 		return nil, err
 	case !opts.Force:
 		return nil, fmt.Errorf("%w. Nothing is promoted; if the source is lost, add --force", err)

@@ -156,7 +156,8 @@ The exit status is 1 if a mirror does not run or has a problem.`,
 var groupAdvice = map[mirrorwire.GroupState]string{
 	mirrorwire.Active:  "stop its consumers at the source, and look again",
 	mirrorwire.Behind:  "wait: it has read records that are not copied yet",
-	mirrorwire.Ready:   "start its consumers here",
+	mirrorwire.Ready:   "start its consumers here; first promote what they write",
+	mirrorwire.Writes:  "promote the topics that it writes, then start it here",
 	mirrorwire.Moved:   "nothing: it reads here",
 	mirrorwire.Both:    "it reads in both clusters: stop it at the source",
 	mirrorwire.Failing: "do not move it: see below",
@@ -166,7 +167,7 @@ var groupAdvice = map[mirrorwire.GroupState]string{
 
 func (a *app) writeMirrors(s *mirror.Status) error {
 	if len(s.Topics)+len(s.Left) == 0 {
-		fmt.Fprintln(a.stdout, "there are no mirrors; begin with: fanfold mirror check --from HOST:PORT")
+		fmt.Fprintln(a.stdout, "there are no mirrors that you may describe; begin with: fanfold mirror check --from HOST:PORT")
 		return nil
 	}
 	var lines []string

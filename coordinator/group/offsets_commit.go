@@ -115,6 +115,8 @@ func (m *Machine) commitGroup(now time.Time, body *kmsg.OffsetCommitRequest, top
 	switch {
 	case len(body.Group) > maxGroupIDBytes:
 		return nil, kerr.InvalidGroupID.Code
+	case g != nil && mirrorwire.IsFill(&body.UnknownTags) && g.pendingOffsets == 0:
+		return g, 0
 	case g != nil && mirrorwire.IsCopy(&body.UnknownTags) && g.hasMovedHere():
 		return g, mirrorwire.ErrMoved.Code
 	case g == nil && body.Generation >= 0 && body.Version >= commitNoGroup && (!isTxn || body.Version >= commitTopicIDs):
@@ -195,6 +197,11 @@ func (m *Machine) commitPartition(now time.Time, g *group, topic Topic, p *kmsg.
 		topic:       topic.ID,
 		logEpoch:    m.logEpochAtCommit(g, topic, p.Partition),
 		copied:      mirrorwire.IsCopy(&body.UnknownTags),
+	}
+	if c.copied && mirrorwire.IsFill(&body.UnknownTags) {
+		if _, has := g.offsets.get(topic.Name, p.Partition); has {
+			return mirrorwire.ErrMoved.Code
+		}
 	}
 	if p.Metadata != nil {
 		c.metadata = *p.Metadata

@@ -108,7 +108,7 @@ func StatusOfMirror(m *mirrorwire.Mirror, nowMillis int64) *MirrorStatus {
 		s.Behind = 0
 	case !running:
 		s.State = MirrorStopped
-		s.Problems = append(s.Problems, fmt.Sprintf("no mirror has reported for %s: run fanfold mirror run", units.FormatAge(s.Silence)))
+		s.Problems = append(s.Problems, fmt.Sprintf("no mirror has reported for %s: run fanfold mirror run, or see what it says", units.FormatAge(s.Silence)))
 	case len(s.Problems) > 0:
 		s.State = MirrorFailing
 	case s.Lag > 0 || m.CompleteMillis == 0:

@@ -112,6 +112,8 @@ func (s Security) loginError(addresses string, err error) error {
 		return fmt.Errorf("%s does not accept the token; its log says why", addresses)
 	case errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(err.Error(), "too many sign-ins"): // the protocol has no code for it
 		return fmt.Errorf("%s does not let %s in: too many sign-ins have failed from this address; check the password, and try again in a few seconds", addresses, s.User)
+	case errors.Is(err, kerr.SaslAuthenticationFailed) && s.Mechanism == "":
+		return fmt.Errorf("%s does not let %s in: wrong user or password; if the user has only SCRAM-SHA-256, name that in a file for --client-config", addresses, s.User)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Errorf("%s does not let %s in: wrong user or password", addresses, s.User)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -111,7 +112,9 @@ func (m *Mirror) checkReaders(c *Checked) {
 	}
 	for _, topic := range slices.Sorted(maps.Keys(r.topics)) {
 		for _, g := range r.groups[topic] {
-			add(CheckedGroup{Group: g.Name, Others: m.syncer.groups[g.Name].others}, topic)
+			if synced := m.syncer.groups[g.Name]; synced != nil {
+				add(CheckedGroup{Group: g.Name, Others: synced.others}, topic)
+			}
 		}
 		for _, q := range r.queues[topic] {
 			add(CheckedGroup{Group: q.Group, Queue: true}, topic)
@@ -119,6 +122,12 @@ func (m *Mirror) checkReaders(c *Checked) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
 		c.Groups = append(c.Groups, *groups[name])
+		if g := m.syncer.groups[name]; g != nil && (g.State == mirrorwire.Failing || g.moved && g.Why != "") {
+			c.Problems = append(c.Problems, "group "+name+": "+g.Why)
+		}
+	}
+	if len(c.Topics) == 0 {
+		c.Problems = append(c.Problems, "there is no topic to mirror")
 	}
 	if r.failure != nil {
 		c.Problems = append(c.Problems, r.failure.Error())

@@ -140,7 +140,7 @@ func (l *layout) leaderOf(name string, id mirrorwire.ID, partition int32) leader
 // explain says in which cluster a request has failed, and why.
 func (c *cluster) explain(ctx context.Context, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s gives no answer in time", c.title) // --timeout does not count here
+		return fmt.Errorf("%s gives no answer in time: it may be down, or a quota may slow this user", c.title) // --timeout does not count here
 	}
 	return fmt.Errorf("%s: %w", c.title, c.Explain(ctx, "", err))
 }

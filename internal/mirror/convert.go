@@ -25,13 +25,15 @@ type cursor struct {
 	next int64 // where to read on. Below end it compares; above end the offsets between have no record
 	// anchor is the copy's last batch with records. Without one, its Records is 0.
 	anchor record.Header
-	holes  bool // compaction has removed records that were not copied
+	// floor is where a copy without an anchor starts. It follows the source's start, so that cannot be lower.
+	floor int64
+	holes bool // compaction has removed records that were not copied
 }
 
-// cursorAt returns the cursor of a copy that ends at an offset.
-func cursorAt(end int64, anchor record.Header) cursor {
+// cursorAt returns the cursor of a copy that starts and ends at some offsets.
+func cursorAt(start, end int64, anchor record.Header) cursor {
 	if anchor.Records == 0 {
-		return cursor{end: end, next: end}
+		return cursor{end: end, next: end, floor: start}
 	}
 	return cursor{end: end, next: anchor.BaseOffset, anchor: anchor}
 }
@@ -42,6 +44,9 @@ func (c *cursor) verified() bool { return c.next >= c.end }
 // convert returns the batches that continue the copy, given the answer to a fetch of committed records at c.next. They
 // are parts of the answer, which it changes. Those before an error are good.
 func (c *cursor) convert(answer *kmsg.FetchResponseTopicPartition) (batches [][]byte, _ error) {
+	if answer.LogStartOffset >= 0 && answer.LogStartOffset < c.floor {
+		return nil, fmt.Errorf("the source has records below offset %d again, which it had deleted: %w", c.floor, errDiverged)
+	}
 	v := conversion{cursor: c, aborts: answer.AbortedTransactions, aborting: map[int64]bool{}}
 	slices.SortFunc(v.aborts, func(a, b abortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	for rest := answer.RecordBatches; ; {

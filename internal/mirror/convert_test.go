@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/protocol/record"
@@ -123,7 +125,7 @@ func TestConvertComparesWithTheCopy(t *testing.T) {
 		"a record for the marker": {answerOf(7, data(t, 3, 0, "a", "b"), data(t, 5, 0, "c"), next()), true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := cursorAt(6, anchor)
+			c := cursorAt(0, 6, anchor)
 			batches, err := c.convert(test.answer)
 			want := "data:6-6"
 			if test.diverged {
@@ -165,4 +167,45 @@ func FuzzConvert(f *testing.F) {
 			next = h.NextOffset()
 		}
 	})
+}
+
+func TestOldestFormatHasAWrongChecksumInLZ4(t *testing.T) {
+	old := func(attributes int8, value []byte) []byte {
+		m := kmsg.MessageV0{Offset: 7, Attributes: attributes, Value: value}
+		b := m.AppendTo(nil)
+		m.MessageSize = int32(len(b) - lengthEnd)
+		m.CRC = int32(crc32.ChecksumIEEE(b[formatAt:]))
+		return m.AppendTo(nil)
+	}
+	var frame bytes.Buffer
+	w := lz4.NewWriter(&frame)
+	if _, err := w.Write(old(0, []byte("inner"))); err != nil || w.Close() != nil {
+		t.Fatal(err)
+	}
+	frame.Bytes()[6]++
+	batches, err := upgrade(old(int8(record.LZ4), frame.Bytes()))
+	if got := show(t, 7, batches); err != nil || got != "data:7-7" {
+		t.Errorf("%s, %v", got, err)
+	}
+}
+
+// Kafka 4.4 says this of a share group that has finished all its jobs.
+func TestDrainedQueueGoesOnAtTheEnd(t *testing.T) {
+	told := &kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Partitions: []kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{
+		{Partition: 0, StartOffset: 1000}, {Partition: 1, StartOffset: 1000, Lag: 1}, {Partition: 2, StartOffset: 1000, Lag: -1},
+	}}
+	q, err := queueOf("workers", told, 3, topicOffsets{at: []int64{1200, 1200, 1200}})
+	if err != nil || !slices.Equal(q.Starts, []int64{1200, 1000, 1000}) {
+		t.Errorf("%v, %v", q.Starts, err)
+	}
+}
+
+// The copy has no record to compare, because its queue has finished them all. The source was restored, and has got new ones.
+func TestEmptyCopyNoticesARestoredSource(t *testing.T) {
+	c := cursorAt(100, 100, record.Header{})
+	answer := answerOf(101, data(t, 100, 0, "new"))
+	answer.LogStartOffset = 50
+	if batches, err := c.convert(answer); len(batches) > 0 || !errors.Is(err, errDiverged) {
+		t.Errorf("%d batches, %v", len(batches), err)
+	}
 }

@@ -185,6 +185,17 @@ func (c *copier) failAt(side *cluster, p *partition, err error) {
 	}
 }
 
+// doubtEnds looks again where copies end that are shorter than what was stored, as they are after a restore of the target.
+func (c *copier) doubtEnds(topic string, ends topicOffsets) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.mu.topics[topic] {
+		if end := ends.of(int(p.number)); end >= 0 && end < p.stored {
+			p.copying = false
+		}
+	}
+}
+
 // health is how the partitions of a topic are.
 type health struct {
 	problems []string

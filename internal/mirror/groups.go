@@ -12,19 +12,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
-	"github.com/fanfold/fanfold/internal/wait"
 )
 
 const (
-	// commitInterval is how often offsets are sent although they have not changed. That shows whether their group has
-	// moved, and brings them back if it was deleted here.
-	commitInterval = 30 * time.Second
 	// groupsTogether is how many groups are read or written at a time.
 	groupsTogether = 64
+	// longestPause is how long a group without members may be silent at most, and still count as active.
+	longestPause = 2 * time.Minute
 )
 
 // readers has the source's groups and queues after one round, by topic.
@@ -49,9 +46,14 @@ type syncedGroup struct {
 	members bool                // it has some at the source
 	offsets map[place]committed // at the source, in mirrored topics
 	others  []string            // the topics of its other offsets
-	before  map[place]committed // offsets, one round earlier
+	busy    bool                // it has members there, or has committed since the last round
+	isNew   bool                // this is the first round that knows it
 
-	sent   map[place]committed // to the target
+	// A consumer that assigns its partitions itself, as Flink does, shows only by its commits. They may be minutes apart.
+	changedAt time.Time
+	pause     time.Duration // the longest before a commit without members
+
+	here   map[place]committed // at the target
 	sentAt time.Time
 	moved  bool
 }
@@ -77,11 +79,17 @@ func (m *Mirror) syncReaders(ctx context.Context, dryRun bool) {
 	if len(failures) > 0 {
 		r.failure = fmt.Errorf("%s: %w", m.source.title, failures[0])
 	}
+	if len(failures) == 0 && len(listed) == 0 {
+		m.noteOnce("the source shows no group; if it has some, its user needs the right to describe them")
+	}
+	if len(failures) == 0 {
+		listed = withReported(listed, f)
+	}
 	isQueue := func(g admin.ListedGroup) bool { return g.Type == "share" || g.ProtocolType == "share" }
 	m.findQueues(ctx, r, slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !isQueue(g) }))
 	groups := m.readGroups(ctx, r, slices.DeleteFunc(listed, isQueue))
-	if len(groups) > 0 && !dryRun {
-		m.writeGroups(ctx, f, groups)
+	if len(groups) > 0 {
+		m.writeGroups(ctx, f, groups, dryRun)
 	}
 	for _, g := range groups {
 		topics := map[string]bool{}
@@ -92,10 +100,53 @@ func (m *Mirror) syncReaders(ctx context.Context, dryRun bool) {
 			r.groups[topic] = append(r.groups[topic], g.Group)
 		}
 	}
+	r.keepHidden(f)
 	if len(r.hidden) > 0 {
 		m.noteOnce("%s", r.hiddenText())
 	}
 	m.groups.Store(r)
+}
+
+// withReported adds the groups and queues of the last reports that the source does not list. It would not say whether they are
+// deleted or hidden, unless it is asked by name.
+func withReported(listed []admin.ListedGroup, f *followed) []admin.ListedGroup {
+	has := map[string]bool{"": true} // the target hides such a name
+	for _, g := range listed {
+		has[g.Name] = true
+	}
+	add := func(name, kind string) {
+		if !has[name] {
+			has[name] = true
+			listed = append(listed, admin.ListedGroup{Name: name, Type: kind, State: "Dead"})
+		}
+	}
+	for _, name := range f.linked() {
+		for _, q := range f.mirrors[name].Progress.Queues {
+			add(q.Group, "share")
+		}
+		for _, g := range f.mirrors[name].Progress.Groups {
+			if g.State != mirrorwire.Moved {
+				add(g.Name, "")
+			}
+		}
+	}
+	return listed
+}
+
+// keepHidden keeps the groups and queues of the last reports that the source's user may no longer describe.
+func (r *readers) keepHidden(f *followed) {
+	for _, name := range r.hidden {
+		for topic := range r.topics {
+			last := &f.mirrors[topic].Progress
+			queue := slices.IndexFunc(last.Queues, func(q mirrorwire.Queue) bool { return q.Group == name })
+			if queue >= 0 {
+				r.queues[topic] = append(r.queues[topic], last.Queues[queue])
+			}
+			if queue >= 0 || slices.ContainsFunc(last.Groups, func(g mirrorwire.Group) bool { return g.Name == name }) {
+				r.groups[topic] = append(r.groups[topic], mirrorwire.Group{Name: name, State: mirrorwire.Failing, Why: "the source's user may no longer describe it"})
+			}
+		}
+	}
 }
 
 func (r *readers) hiddenText() string {
@@ -124,10 +175,12 @@ func (m *Mirror) readGroups(ctx context.Context, r *readers, listed []admin.List
 		cancel()
 		for _, l := range some {
 			g := cmp.Or(m.syncer.groups[l.Name], &syncedGroup{Group: mirrorwire.Group{Name: l.Name}})
-			g.members = l.State != "Empty" && l.State != "Dead"
-			if err := g.read(fetched[l.Name], r.topics); err != nil {
+			offsets, others, err := offsetsIn(fetched[l.Name], r.topics)
+			if err != nil {
 				r.miss(l.Name, err)
-			} else if len(g.offsets) > 0 {
+			} else if len(offsets) > 0 {
+				g.see(offsets, l.State != "Empty" && l.State != "Dead")
+				g.others = others
 				known[l.Name] = g
 				groups = append(groups, g)
 			}
@@ -137,134 +190,45 @@ func (m *Mirror) readGroups(ctx context.Context, r *readers, listed []admin.List
 	return groups
 }
 
-func (g *syncedGroup) read(fetched kadm.FetchOffsetsResponse, mirrored map[string]bool) error {
+// offsetsIn returns a group's offsets in mirrored topics, and the topics of its other ones.
+func offsetsIn(fetched kadm.FetchOffsetsResponse, mirrored map[string]bool) (offsets map[place]committed, others []string, _ error) {
 	if err := cmp.Or(fetched.Err, fetched.Fetched.Error()); err != nil {
-		return err
+		return nil, nil, err
 	}
-	g.before = g.offsets
-	g.offsets = map[place]committed{}
-	g.others = nil
+	offsets = map[place]committed{}
 	for _, o := range fetched.Fetched.Sorted() {
 		switch {
 		case o.At < 0:
 		case mirrored[o.Topic]:
-			g.offsets[place{o.Topic, o.Partition}] = committed{o.At, o.Metadata}
-		case !slices.Contains(g.others, o.Topic):
-			g.others = append(g.others, o.Topic)
+			offsets[place{o.Topic, o.Partition}] = committed{o.At, o.Metadata}
+		case !slices.Contains(others, o.Topic):
+			others = append(others, o.Topic)
 		}
 	}
-	return nil
+	return offsets, others, nil
 }
 
-// writeGroups commits the offsets at the target, and gives each group its state.
-func (m *Mirror) writeGroups(ctx context.Context, f *followed, groups []*syncedGroup) {
-	ends := m.target.offsets(ctx, highWatermark, f.linked())
-	for name, state := range f.mirrors {
-		if state.Promoted() { // later offsets are those of other records
-			ends[name] = topicOffsets{at: state.PromotedAt}
-		} else if m.copier.healthOf(name, false).diverged {
-			delete(ends, name)
-		}
-	}
-	listing, cancel := context.WithTimeout(ctx, askWithin)
-	here, _ := admin.ListGroups(listing, m.target.Client, nil, nil) // it only saves time: the coordinator decides
-	cancel()
-	joined := map[string]bool{}
-	for _, g := range here {
-		joined[g.Name] = g.ProtocolType != ""
-	}
-	wait.Each(groups, groupsTogether, func(g *syncedGroup) error {
-		wanted, exact := g.clamped(ends)
-		var err error
-		if !maps.Equal(wanted, g.sent) || time.Since(g.sentAt) >= commitInterval || joined[g.Name] != g.moved {
-			err = m.commit(ctx, f, g, wanted)
-		}
-		g.judge(f, exact, err)
-		return nil
-	})
-}
-
-// clamped returns the offsets, each at most the end of its copy. So a group that moves too early repeats records, and
-// skips none. exact says that none had to be changed or left out.
-func (g *syncedGroup) clamped(ends map[string]topicOffsets) (offsets map[place]committed, exact bool) {
-	offsets = make(map[place]committed, len(g.offsets))
-	exact = true
-	for p, c := range g.offsets {
-		end := ends[p.topic].of(int(p.partition))
-		exact = exact && c.offset <= end
-		if end >= 0 {
-			offsets[p] = committed{min(c.offset, end), c.metadata}
-		}
-	}
-	return offsets, exact
-}
-
-func (m *Mirror) commit(ctx context.Context, f *followed, g *syncedGroup, offsets map[place]committed) error {
-	if len(offsets) == 0 {
-		return nil
-	}
-	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group = g.Name
-	mirrorwire.SetCopy(&req.UnknownTags)
-	byTopic := map[string][]kmsg.OffsetCommitRequestTopicPartition{}
-	for p, c := range offsets {
-		byTopic[p.topic] = append(byTopic[p.topic], kmsg.OffsetCommitRequestTopicPartition{Partition: p.partition, Offset: c.offset, LeaderEpoch: -1, Metadata: &c.metadata})
-	}
-	for topic, partitions := range byTopic {
-		req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: topic, TopicID: f.mirrors[topic].ID, Partitions: partitions})
-	}
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
-	defer cancel()
-	g.sent = nil
-	resp, err := req.RequestWith(ctx, m.target)
-	if err != nil {
-		return m.target.explain(ctx, err)
-	}
-	code := int16(0)
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			code = cmp.Or(code, p.ErrorCode)
-		}
-	}
-	moved := code == mirrorwire.ErrMoved.Code
-	if code != 0 && !moved {
-		return m.target.refusal(code, nil, "read group "+g.Name+" and its topics")
-	}
-	if moved && !g.moved {
-		m.cfg.Note("group %s: has joined or committed here, so its offsets are no longer copied", g.Name)
-	}
-	g.moved = moved
-	g.sent = offsets
-	g.sentAt = time.Now()
-	return nil
-}
-
-// judge says whether the group's consumers can move. err is that of the commit.
-func (g *syncedGroup) judge(f *followed, exact bool, err error) {
-	active := g.members || !maps.Equal(g.offsets, g.before)
-	missing := slices.IndexFunc(g.others, func(topic string) bool { return f.left[topic] != nil || f.stopped[topic] })
-	g.Why = ""
+// see takes what a round has found at the source.
+func (g *syncedGroup) see(offsets map[place]committed, members bool) {
+	changed := !maps.Equal(offsets, g.offsets)
+	g.isNew = g.offsets == nil
 	switch {
-	case g.moved && (g.members || active && g.before != nil):
-		g.State = mirrorwire.Both
-	case g.moved:
-		g.State = mirrorwire.Moved
-	case err != nil:
-		g.State = mirrorwire.Failing
-		g.Why = err.Error()
-	case missing >= 0:
-		g.State = mirrorwire.Failing
-		g.Why = fmt.Sprintf("it reads topic %s, which cannot be mirrored", g.others[missing])
-	case active:
-		g.State = mirrorwire.Active
-	case !exact:
-		g.State = mirrorwire.Behind
-	default:
-		g.State = mirrorwire.Ready
+	case members:
+		g.pause = 0
+	case changed && !g.isNew && !g.members:
+		g.pause = max(g.pause, time.Since(g.changedAt))
 	}
-	if g.Why == "" && !g.moved && len(g.others) > 0 {
-		g.Why = "it also has offsets in topics that this mirror does not copy: " + SomeOf(g.others)
+	if changed || members {
+		g.changedAt = time.Now()
 	}
+	g.offsets = offsets
+	g.members = members
+	g.busy = members || changed
+}
+
+// active reports whether its consumers may still run at the source.
+func (g *syncedGroup) active() bool {
+	return g.busy || time.Since(g.changedAt) < min(2*g.pause, longestPause)
 }
 
 // maxListed is how many names or problems a message lists.

@@ -2,14 +2,39 @@ package mirror
 
 import (
 	"errors"
+	"slices"
 
+	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-var decompressor = kgo.DefaultDecompressor()
+var decompressor = oldDecompressor{kgo.DefaultDecompressor()}
+
+// oldDecompressor also reads LZ4 of the oldest format, whose frames have a wrong checksum of their header (KIP-57).
+// The message's own checksum covers that header.
+type oldDecompressor struct{ kgo.Decompressor }
+
+func (d oldDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	plain, err := d.Decompressor.Decompress(src, codec)
+	if !errors.Is(err, lz4.ErrInvalidHeaderChecksum) {
+		return plain, err
+	}
+	at := 6 // after the magic number and two bytes of flags
+	if hasSize := src[4]&0x08 != 0; hasSize {
+		at += 8
+	}
+	src = slices.Clone(src)
+	for sum := range 256 { // the library does not export its hash
+		src[at] = byte(sum)
+		if valid, _ := lz4.ValidFrameHeader(src); valid {
+			break
+		}
+	}
+	return d.Decompressor.Decompress(src, codec)
+}
 
 // upgrade turns a message in a format from before Kafka 0.11 into batches with the same codec. Kafka keeps such messages
 // as they were written. A compressed one has several records, between which compaction may have left holes.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -66,6 +67,7 @@ type Mirror struct {
 	cfg            Config
 	source, target *cluster
 	copier         *copier
+	promoting      bool // there is only one round
 
 	// Each loop publishes what it has found, and never changes it afterwards.
 	topics atomic.Pointer[followed]
@@ -129,6 +131,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 	running.Go(func() { repeat(ctx, m.followAgain) })
 	running.Go(func() { repeat(ctx, func(ctx context.Context) { m.syncReaders(ctx, false) }) })
 	repeat(ctx, m.report)
+	m.reportStop(ctx)
 	return nil
 }
 
@@ -152,8 +155,18 @@ func (m *Mirror) checkChoice() error {
 			return fmt.Errorf("the source has no topic %q, or may not show it; to wait for topics that come later, write a pattern such as '%[1]s*'", name)
 		}
 	}
+	patterns := m.cfg.Topics.Include
+	if m.source.names == nil {
+		patterns = slices.Concat(patterns, m.cfg.Topics.Exclude)
+	}
+	names := slices.Collect(maps.Keys(source.topics))
+	for _, pattern := range patterns {
+		if isPattern(pattern) && !slices.ContainsFunc(names, Choice{Include: []string{pattern}}.Has) {
+			m.cfg.Note("the pattern %s matches no topic of the source; it is no regular expression: * stands for any text, and a dot for itself", pattern)
+		}
+	}
 	if len(m.chosen(source)) == 0 {
-		m.cfg.Note("the source shows no topic to mirror yet; its user needs the right to read each one")
+		m.cfg.Note("the source shows no topic to mirror yet; its user sees only those that it may describe")
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func (c *copier) position(ctx context.Context, node int32, p *partition, start, 
 	default:
 		p.copying = true
 		p.retryAt = time.Time{}
-		p.cursor = cursorAt(end.at, anchor)
+		p.cursor = cursorAt(start.at, end.at, anchor)
 		p.stored = end.at
 		p.start = start.at
 	}
@@ -88,8 +88,8 @@ func (c *cluster) anchorOf(ctx context.Context, node int32, p place, start, end 
 		if err != nil {
 			return none, err
 		}
-		h, err := record.ParseHeader(answer.RecordBatches)
-		if err != nil || h.NextOffset() != end || h.Records == 0 {
+		h, _ := record.ParseHeader(answer.RecordBatches) // without a batch it is zero
+		if h.NextOffset() != end || h.Records == 0 {
 			break // compaction has removed what was there
 		}
 		if !h.IsControl() {

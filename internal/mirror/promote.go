@@ -3,10 +3,13 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
@@ -89,6 +92,9 @@ type promotion struct {
 
 	sourceEnds   map[string]topicOffsets // nil: the source was not asked
 	starts, ends map[string]topicOffsets // of the copies
+
+	others map[string]bool // the topics that are mirrors here or were, each with whether it still is
+	spared []error         // why Force has left out topics
 }
 
 // Promote makes mirrors ordinary topics, and moves their queues. cfg.Topics does not count. It promotes all of them in one
@@ -103,13 +109,14 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 	}
 	cfg.Topics = Choice{Include: p.names}
 	p.Mirror = newMirror(cfg)
+	p.promoting = true
 	if err := p.target.refresh(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.readCopies(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := p.call(ctx, true); err != nil { // before anything is changed, because it checks the rights
+	if err := p.checkRights(ctx); err != nil {
 		return nil, err
 	}
 	if cfg.Source != nil {
@@ -122,7 +129,10 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 			return nil, err
 		}
 	}
-	done, err := p.call(ctx, p.DryRun)
+	done, err := p.call(ctx, p.names, p.DryRun)
+	if err == nil && p.Force && !p.DryRun && p.sourceEnds != nil {
+		p.measureAgain(ctx)
+	}
 	results := make([]Promoted, done)
 	for i := range results {
 		results[i] = *p.results[p.names[i]]
@@ -130,7 +140,33 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 	if err == nil && !p.Force && !p.DryRun {
 		err = p.checkAgain(ctx)
 	}
-	return results, err
+	return results, errors.Join(append(p.spared, err)...)
+}
+
+// spare returns an error that stops the promotion. With Force it leaves out only this topic, so that one cannot stop a failover.
+func (p *promotion) spare(name string, err error) error {
+	if !p.Force {
+		return fmt.Errorf("%w; nothing is promoted", err)
+	}
+	if i := slices.Index(p.names, name); i >= 0 {
+		p.names = slices.Concat(p.names[:i], p.names[i+1:])
+		p.spared = append(p.spared, fmt.Errorf("%s is not promoted: %w", name, err))
+	}
+	return nil
+}
+
+// checkRights tries the promotion before anything is changed.
+func (p *promotion) checkRights(ctx context.Context) error {
+	_, err := p.call(ctx, p.names, true)
+	if !p.Force || !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return err
+	}
+	for _, name := range p.names {
+		if _, err := p.call(ctx, []string{name}, true); err != nil {
+			_ = p.spare(name, err) // nil with Force
+		}
+	}
+	return nil
 }
 
 // readCopies asks where the copies start and end.
@@ -145,12 +181,12 @@ func (p *promotion) readCopies(ctx context.Context) error {
 	return nil
 }
 
-// call promotes the topics, and returns how many of the first it has promoted.
-func (p *promotion) call(ctx context.Context, dryRun bool) (done int, _ error) {
-	for some := range slices.Chunk(p.names, mirrorwire.MaxTopics) {
+// call promotes some topics, and returns how many of the first it has promoted.
+func (p *promotion) call(ctx context.Context, names []string, dryRun bool) (done int, _ error) {
+	for some := range slices.Chunk(names, mirrorwire.MaxTopics) {
 		call := mirrorwire.Call{DryRun: dryRun}
 		for _, name := range some {
-			call.Promote = append(call.Promote, mirrorwire.Promote{ID: p.mirrors[name].ID, Ends: p.ends[name].at})
+			call.Promote = append(call.Promote, mirrorwire.Promote{ID: p.mirrors[name].ID, Ends: p.ends[name].at, Complete: p.results[name].Behind == nil})
 		}
 		if _, err := p.target.CallMirrors(ctx, call); err != nil {
 			return done, err
@@ -166,8 +202,10 @@ func (p *promotion) describe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	p.others = map[string]bool{}
 	for i := range all {
 		state := &all[i]
+		p.others[state.Topic] = !state.Promoted()
 		result := p.results[state.Topic]
 		if result == nil {
 			continue
@@ -185,56 +223,19 @@ func (p *promotion) describe(ctx context.Context) error {
 	return nil
 }
 
-// queuesOf returns the queues of a topic: as the source has just told them, or else as the last report has them.
-func (p *promotion) queuesOf(topic string) []mirrorwire.Queue {
-	r := p.groups.Load()
-	if r == nil {
-		return p.mirrors[topic].Progress.Queues
-	}
-	if r.failure != nil || !r.topics[topic] || len(r.hidden) > 0 {
-		return withEarlier(r.queues[topic], p.mirrors[topic].Progress.Queues)
-	}
-	return r.queues[topic]
-}
-
-// moveQueues prepares the queues while their topics are still mirrors. So none of them delivers a job from a wrong place,
-// and retention removes none in between.
-func (p *promotion) moveQueues(ctx context.Context) error {
-	var queues []movedQueue
+// measureAgain corrects what the topics lack, because a source that is not quiet has moved on, and so has the copy.
+func (p *promotion) measureAgain(ctx context.Context) {
+	here := p.target.offsets(ctx, highWatermark, p.names)
+	there := p.source.offsets(ctx, highWatermark, p.names)
 	for _, name := range p.names {
-		for _, q := range p.queuesOf(name) {
-			if q.Group == "" {
-				return fmt.Errorf("%s: it has a queue whose group you may not describe, and which would be left behind", name)
-			}
-			queues = append(queues, movedQueue{admin.Queue{Topic: name, Group: q.Group}, q})
+		result := p.results[name]
+		if there[name].err != nil || here[name].err != nil || lagOf(there[name].at, p.sourceEnds[name].at) == 0 {
+			continue
 		}
-	}
-	if !p.DryRun {
-		if err := p.target.createQueues(ctx, queues); err != nil {
-			return fmt.Errorf("%w; nothing is promoted. If you create the queue here yourself, it keeps your settings", err)
-		}
-	}
-	for _, q := range queues {
-		starts, jobs := q.startsWithin(p.starts[q.Topic].at, p.ends[q.Topic].at)
-		if !p.DryRun {
-			if err := p.target.placeQueue(ctx, q.Queue, starts); err != nil {
-				return fmt.Errorf("%s: %w; nothing is promoted", q.Queue, err)
-			}
-		}
-		p.addQueue(q, jobs)
-	}
-	return nil
-}
-
-func (p *promotion) addQueue(q movedQueue, jobs int64) {
-	result := p.results[q.Topic]
-	moved := PromotedQueue{Group: q.Group, Jobs: jobs, Paused: setting.Of(setting.Paused).On(q.source.Configs)}
-	if q.source.Unfinished >= 0 && result.Missing == 0 && result.SeenAgo == nil {
-		moved.Again = new(max(0, jobs-q.source.Unfinished))
-	}
-	result.Queues = append(result.Queues, moved)
-	if dead := q.source.Configs[setting.DeadLetters]; dead != "" && p.results[dead] == nil {
-		result.Notes = append(result.Notes, fmt.Sprintf("its dead letters go to %s, and wait for as long as that is a mirror", dead))
+		result.Ends = here[name].at
+		result.Missing = lagOf(there[name].at, result.Ends)
+		result.Behind = cmp.Or(result.Behind, new(int64(0)))
+		result.Notes = append(result.Notes, "the source still gets records, and they do not come along: stop its producers")
 	}
 }
 

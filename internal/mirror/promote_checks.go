@@ -86,6 +86,7 @@ func (p *promotion) awaitComplete(ctx context.Context, names []string) error {
 	p.cfg.Note("waiting %s to see that the source gets no more records", units.FormatMillis(p.Quiet.Milliseconds()))
 	began := time.Now()
 	movedAt := began
+	told := false
 	for last := int64(-1); ; {
 		now := p.source.offsets(ctx, highWatermark, names)
 		if err := cmp.Or(p.each(names, func(name string) error { return p.checkQuiet(name, now[name], began) }), p.readCopies(ctx)); err != nil {
@@ -98,6 +99,10 @@ func (p *promotion) awaitComplete(ctx context.Context, names []string) error {
 		if lag != last {
 			last = lag
 			movedAt = time.Now()
+		}
+		if lag > 0 && !told && time.Since(began) >= p.Quiet {
+			told = true
+			p.cfg.Note("waiting for the copy, which is %s behind", units.Plural(lag, "record"))
 		}
 		switch {
 		case lag == 0 && time.Since(began) >= p.Quiet:
@@ -127,7 +132,7 @@ func (p *promotion) checkLag(ctx context.Context, name string) error {
 	if lag == 0 {
 		return nil
 	}
-	why := cmp.Or(p.source.heldBy(ctx, name, source, p.ends[name].at), "does fanfold mirror run still copy it? See: fanfold mirror status")
+	why := cmp.Or(p.source.heldBy(ctx, name, source, p.ends[name].at), "try again when fanfold mirror status says that it is in sync")
 	return fmt.Errorf("the copy is %s behind; %s", units.Plural(lag, "record"), why)
 }
 
@@ -157,11 +162,11 @@ func (p *promotion) verifyPartition(ctx context.Context, at place) error {
 	if err != nil {
 		return err
 	}
-	c := cursorAt(end, anchor)
+	c := cursorAt(p.starts[at.topic].at[at.partition], end, anchor)
 	if sourceEnd := p.sourceEnds[at.topic].of(int(at.partition)); sourceEnd >= 0 && sourceEnd < end {
 		return c.wentBack(sourceEnd)
 	}
-	for last := int64(-1); !c.verified() && c.next > last; {
+	for last := int64(-1); (!c.verified() || last < 0 && c.floor > 0) && c.next > last; {
 		last = c.next
 		answer, err := p.source.fetchOne(ctx, from, at, c.next)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
@@ -185,7 +190,7 @@ func (p *promotion) checkReaders(name string) error {
 		result.Notes = append(result.Notes, r.hiddenText())
 	}
 	for _, g := range r.groups[name] {
-		if synced := p.syncer.groups[g.Name]; synced.members && !synced.moved {
+		if synced := p.syncer.groups[g.Name]; synced != nil && synced.members && !synced.moved {
 			result.Notes = append(result.Notes, fmt.Sprintf("group %s still reads at the source, and gets no new records there; its offsets come along while the mirror runs", g.Name))
 		}
 	}

@@ -30,6 +30,10 @@ type queueConfigs struct {
 // findQueues adds the queues of some share groups of the source.
 func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.ListedGroup) {
 	known := map[admin.Queue]queueConfigs{}
+	var ends map[string]topicOffsets
+	if len(groups) > 0 { // before the lags, so that a lag of 0 covers all records below them
+		ends = m.source.offsets(ctx, stableEnd, slices.Collect(maps.Keys(r.topics)))
+	}
 	for some := range slices.Chunk(groups, groupsTogether) {
 		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 		for _, g := range some {
@@ -42,7 +46,7 @@ func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.List
 			r.failure = fmt.Errorf("its queues are not known: %w", m.source.explain(ctx, err))
 		}
 		for i := 0; resp != nil && i < len(resp.Groups); i++ {
-			m.addQueues(ctx, r, &resp.Groups[i], known)
+			m.addQueues(ctx, r, &resp.Groups[i], ends, known)
 		}
 	}
 	for _, queues := range r.queues {
@@ -51,7 +55,7 @@ func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.List
 	m.syncer.queues = known
 }
 
-func (m *Mirror) addQueues(ctx context.Context, r *readers, g *kmsg.DescribeShareGroupOffsetsResponseGroup, known map[admin.Queue]queueConfigs) {
+func (m *Mirror) addQueues(ctx context.Context, r *readers, g *kmsg.DescribeShareGroupOffsetsResponseGroup, ends map[string]topicOffsets, known map[admin.Queue]queueConfigs) {
 	if err := kerr.ErrorForCode(g.ErrorCode); err != nil {
 		r.miss(g.GroupID, err)
 		return
@@ -62,7 +66,7 @@ func (m *Mirror) addQueues(ctx context.Context, r *readers, g *kmsg.DescribeShar
 		if !r.topics[t.Topic] || source.topics[t.Topic] == nil {
 			continue
 		}
-		q, err := queueOf(g.GroupID, t, len(source.topics[t.Topic].leaders))
+		q, err := queueOf(g.GroupID, t, len(source.topics[t.Topic].leaders), ends[t.Topic])
 		if err != nil {
 			r.miss(g.GroupID, err)
 			continue
@@ -78,7 +82,7 @@ func (m *Mirror) addQueues(ctx context.Context, r *readers, g *kmsg.DescribeShar
 	}
 }
 
-func queueOf(group string, t *kmsg.DescribeShareGroupOffsetsResponseGroupTopic, partitions int) (mirrorwire.Queue, error) {
+func queueOf(group string, t *kmsg.DescribeShareGroupOffsetsResponseGroupTopic, partitions int, ends topicOffsets) (mirrorwire.Queue, error) {
 	q := mirrorwire.Queue{Group: group, Starts: slices.Repeat([]int64{-1}, partitions)}
 	for _, p := range t.Partitions {
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -88,6 +92,9 @@ func queueOf(group string, t *kmsg.DescribeShareGroupOffsetsResponseGroupTopic, 
 			continue
 		}
 		q.Starts[p.Partition] = p.StartOffset
+		if p.Lag == 0 { // Kafka's start stays behind jobs that are finished
+			q.Starts[p.Partition] = max(p.StartOffset, ends.of(int(p.Partition)))
+		}
 		if p.Lag < 0 || q.Unfinished < 0 {
 			q.Unfinished = -1
 		} else {
@@ -120,22 +127,21 @@ type movedQueue struct {
 
 // createQueues creates the queues that the target lacks. One that exists keeps its settings. A queue whose dead letters go
 // to another queue can only be created after that one, so it tries again while it makes headway.
-func (c *cluster) createQueues(ctx context.Context, queues []movedQueue) error {
-	for len(queues) > 0 {
-		var failure error
+func (c *cluster) createQueues(ctx context.Context, queues []movedQueue) (failed map[admin.Queue]error) {
+	for {
+		failed = map[admin.Queue]error{}
 		var left []movedQueue
 		for _, q := range queues {
 			if err := c.createQueue(ctx, q); err != nil {
-				failure = cmp.Or(failure, fmt.Errorf("%s: %w", q.Queue, err))
+				failed[q.Queue] = fmt.Errorf("%w. If you create the queue here yourself, it keeps your settings", err)
 				left = append(left, q)
 			}
 		}
 		if len(left) == len(queues) {
-			return failure
+			return failed
 		}
 		queues = left
 	}
-	return nil
 }
 
 func (c *cluster) createQueue(ctx context.Context, q movedQueue) error {

@@ -95,6 +95,18 @@ func (m *Mirror) report(ctx context.Context) {
 	m.sendReports(ctx, reports)
 }
 
+// reportStop keeps the status from showing the last report as if it were current.
+func (m *Mirror) reportStop(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), roundPause)
+	defer cancel()
+	var reports []mirrorwire.Report
+	for id, last := range m.reporter.topics {
+		last.progress.Stopped = true
+		reports = append(reports, mirrorwire.Report{ID: id, Progress: &last.progress})
+	}
+	m.target.report(ctx, reports) // if it fails, the silence tells it soon
+}
+
 func newReported(state *mirrorwire.Mirror) *reported {
 	r := &reported{progress: state.Progress}
 	r.progress.Problems = nil // so that those which still hold are noted
@@ -158,6 +170,7 @@ func (m *Mirror) reportOf(ctx context.Context, f *followed, state *mirrorwire.Mi
 	if p.Lag > 0 && len(p.Problems) == 0 && time.Since(last.stuckAt) >= heldAfter {
 		if p.Held = m.source.heldBy(ctx, state.Topic, p.Ends, copied); p.Held == "" {
 			last.stuckAt = v.at
+			m.copier.doubtEnds(state.Topic, v.target)
 		}
 	}
 	if v.source.err == nil && v.target.err == nil && !f.stopped[state.Topic] && !h.diverged {
@@ -209,6 +222,7 @@ func (m *Mirror) addReaders(p *mirrorwire.Progress, state *mirrorwire.Mirror, la
 	}
 	p.Groups = slices.Clone(r.groups[state.Topic])
 	p.Queues = slices.Clone(r.queues[state.Topic])
+	p.QueuesKnown = r.failure == nil || last.progress.QueuesKnown
 	if r.failure != nil {
 		for _, g := range last.progress.Groups {
 			if g.State != mirrorwire.Moved {

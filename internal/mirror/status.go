@@ -32,7 +32,9 @@ const (
 )
 
 // groupOrder has the states that a group's topics may disagree on. The first one counts.
-var groupOrder = []mirrorwire.GroupState{mirrorwire.Both, mirrorwire.Moved, mirrorwire.Failing, Unknown, mirrorwire.Active, mirrorwire.Behind, mirrorwire.Ready}
+var groupOrder = []mirrorwire.GroupState{
+	mirrorwire.Both, mirrorwire.Failing, Unknown, mirrorwire.Active, mirrorwire.Behind, mirrorwire.Moved, mirrorwire.Writes, mirrorwire.Ready, IsQueue,
+}
 
 // StatusOf asks the target about the chosen mirrors. It needs no source.
 func StatusOf(ctx context.Context, target *admin.Client, choice Choice) (*Status, error) {
@@ -88,7 +90,9 @@ func groupsOf(m *mirrorwire.Mirror, running bool) (groups []mirrorwire.Group) {
 func addGroup(groups map[string]*GroupStatus, g mirrorwire.Group, topic string) {
 	status := cmp.Or(groups[g.Name], &GroupStatus{Group: g.Name, State: g.State, Why: g.Why})
 	groups[g.Name] = status
-	status.Topics = append(status.Topics, topic)
+	if !slices.Contains(status.Topics, topic) {
+		status.Topics = append(status.Topics, topic)
+	}
 	if slices.Index(groupOrder, g.State) < slices.Index(groupOrder, status.State) {
 		status.State = g.State
 		status.Why = g.Why

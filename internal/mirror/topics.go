@@ -67,7 +67,9 @@ func (f *followed) hopeless() error {
 type follower struct {
 	configs     map[string]sourceConfigs
 	describedAt time.Time
-	failure     string // of the last round
+	failure     string          // of the last round
+	copies      map[string]bool // the source's own mirrors, when it last told them
+	noMirrors   bool            // the source is no Fanfold
 }
 
 // sourceConfigs are those of a topic of the source, or why they are not known.
@@ -115,8 +117,11 @@ func (m *Mirror) follow(ctx context.Context, dryRun bool) error {
 		}
 	}
 	var changes []mirrorwire.Follow
+	copies := m.copiesAtSource(ctx, f, names)
 	for _, name := range names {
-		if change, wanted := m.changeOf(f, source, source.topics[name]); wanted {
+		if copies[name] {
+			f.refuse(name, errors.New("it is a mirror at the source too, and comes along when it is promoted there; or copy it from where it is written"))
+		} else if change, wanted := m.changeOf(f, source, source.topics[name]); wanted {
 			changes = append(changes, change)
 		}
 	}
@@ -131,6 +136,25 @@ func (m *Mirror) follow(ctx context.Context, dryRun bool) error {
 	m.topics.Store(f)
 	m.copier.copyOnly(f.copied())
 	return nil
+}
+
+// copiesAtSource returns the new topics that are mirrors at the source. A copy of one would not know its lag, groups and queues,
+// and two clusters that copy each other's empty topic could both not write it.
+func (m *Mirror) copiesAtSource(ctx context.Context, f *followed, names []string) map[string]bool {
+	if m.follower.noMirrors || !slices.ContainsFunc(names, func(name string) bool { return f.mirrors[name] == nil }) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	states, _, err := admin.ListMirrors(ctx, m.source.Client, "")
+	m.follower.noMirrors = errors.Is(err, mirrorwire.ErrNotServed)
+	if err == nil { // other brokers may fail in any way
+		m.follower.copies = map[string]bool{}
+	}
+	for i := range states {
+		m.follower.copies[states[i].Topic] = !states[i].Promoted() && f.mirrors[states[i].Topic] == nil
+	}
+	return m.follower.copies
 }
 
 func (m *Mirror) sourceOf(source *layout, t *topicLayout) mirrorwire.Source {

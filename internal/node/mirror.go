@@ -52,8 +52,8 @@ func (c *mirrorCheck) isMirror() bool {
 func unfinishedAtSource(image *cluster.Image, t *cluster.Topic, partition int32) int64 {
 	d, _ := image.Definition(mirrorwire.StatePrefix + t.Name)
 	state, err := mirrorwire.ParseState(d.Value)
-	if err != nil || state.ReportedMillis == 0 {
-		return 0 // the queues are not known yet
+	if err != nil || !state.Progress.QueuesKnown {
+		return 0
 	}
 	from := int64(math.MaxInt64)
 	for _, q := range state.Progress.Queues {

@@ -116,7 +116,7 @@ func TestValuesStayAsWritten(t *testing.T) {
 
 func TestRefusalsNameTheCause(t *testing.T) {
 	for _, c := range []struct{ file, content, want string }{
-		{"a.properties", "# c\n\nlisteners\n", `line 3 is not name=value: "listeners"`},
+		{"a.properties", "# c\n\nlisteners\n", "line 3 is not name=value"},
 		{"a.properties", "# f\xfcr\nlog.dirs=/f\xfcr", `line 2: the value of log.dirs is not UTF-8`},
 		{"a.yaml", "# c\nlog.dirs: f\xfcr", "line 2 is not UTF-8"},
 		{"a.yaml", "log:\n\tdirs: a", "line 2 begins with a tab"},

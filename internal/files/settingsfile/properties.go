@@ -33,7 +33,7 @@ func parseProperties(text string, known []string) (map[string]string, error) {
 		}
 		name, value, ok := cutProperty(line)
 		if !ok {
-			return nil, fmt.Errorf("line %d is not name=value: %q", number, line)
+			return nil, fmt.Errorf("line %d is not name=value", number) // the file may be one with only a password
 		}
 		if !utf8.ValidString(name + value) {
 			return nil, fmt.Errorf(`line %d: the value of %s is not UTF-8: save the file as UTF-8, or write \u00fc for ü and so on`, number, name)

@@ -26,8 +26,7 @@ type Plan struct {
 
 // Find returns the state of a topic. found is false if it never was a mirror.
 func Find(image *cluster.Image, t *cluster.Topic) (m mirrorwire.Mirror, found bool) {
-	d, found := image.Definition(mirrorwire.StatePrefix + t.Name)
-	state, _ := mirrorwire.ParseState(d.Value) // only this package writes it
+	state, found := catalog.MirrorState(image, t.Name)
 	return mirrorwire.Mirror{Topic: t.Name, ID: t.ID, Partitions: len(t.Partitions), State: state}, found
 }
 
@@ -147,7 +146,7 @@ func (p *Plan) Report(t *cluster.Topic, r *mirrorwire.Report) error {
 	if r.SourceSeen {
 		m.SeenMillis = p.NowMillis
 	}
-	if r.CompleteAgo != nil {
+	if r.CompleteAgo != nil && !m.Promoted() {
 		m.CompleteMillis = p.NowMillis - r.CompleteAgo.Milliseconds()
 	}
 	m.MissedTombstones = m.MissedTombstones || r.MissedTombstones
@@ -169,7 +168,8 @@ func (p *Plan) Report(t *cluster.Topic, r *mirrorwire.Report) error {
 }
 
 // Promote plans the end of a mirror. To repeat it changes nothing.
-func (p *Plan) Promote(t *cluster.Topic, ends []int64) error {
+func (p *Plan) Promote(t *cluster.Topic, asked *mirrorwire.Promote) error {
+	ends := asked.Ends
 	m, found := Find(p.Image, t)
 	switch {
 	case !found:
@@ -181,6 +181,9 @@ func (p *Plan) Promote(t *cluster.Topic, ends []int64) error {
 	}
 	m.PromotedMillis = p.NowMillis
 	m.PromotedAt = ends
+	if asked.Complete {
+		m.CompleteMillis = p.NowMillis
+	}
 	m.Progress.Queues = nil
 	return p.add(p.store(t, &m.State, cluster.MirrorChange(t, false)))
 }

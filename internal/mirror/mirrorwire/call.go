@@ -71,6 +71,8 @@ type Report struct {
 type Promote struct {
 	ID   ID      `json:"id"`
 	Ends []int64 `json:"ends"`
+	// Complete says that the copy has all that the source has now.
+	Complete bool `json:"complete,omitempty"`
 }
 
 // Answer has a Failure, or the result of its Call.
@@ -160,6 +162,14 @@ func SetCopy(request *kmsg.Tags) { request.Set(protocol.TagMirror, []byte{0}) }
 
 // IsCopy reads what SetCopy has set.
 func IsCopy(request *kmsg.Tags) bool { return queuewire.TagValue(request, protocol.TagMirror) != nil }
+
+// SetFill is SetCopy for an OffsetCommit that a group accepts even if it has moved, but only where it has no offset.
+func SetFill(request *kmsg.Tags) { request.Set(protocol.TagMirror, []byte{1}) }
+
+// IsFill reads what SetFill has set.
+func IsFill(request *kmsg.Tags) bool {
+	return bytes.Equal(queuewire.TagValue(request, protocol.TagMirror), []byte{1})
+}
 
 // ErrMoved refuses the copied offsets of a group that has joined or committed here.
 var ErrMoved = kerr.NonEmptyGroup

@@ -76,8 +76,12 @@ type Progress struct {
 	Held     string   `json:"held,omitempty"` // names an open transaction that holds the copy back
 	Groups   []Group  `json:"groups,omitempty"`
 	Queues   []Queue  `json:"queues,omitempty"`
+	// QueuesKnown says that the source has told its queues at least once.
+	QueuesKnown bool `json:"queues_known,omitempty"`
 	// Left has chosen topics that cannot be mirrored. They have no State of their own, so one that is mirrored has them.
 	Left []Left `json:"left,omitempty"`
+	// Stopped says that the command has ended after this report.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // Group is a consumer group of the source that has offsets in a topic.
@@ -96,6 +100,7 @@ const (
 	Behind  GroupState = "behind"  // it has read records that are not copied yet
 	Active  GroupState = "active"  // it has members at the source, or still commits there
 	Ready   GroupState = "ready"   // it is idle at the source, and has the same offsets here
+	Writes  GroupState = "writes"  // the same, but it has topics of its own that are still mirrors
 	Moved   GroupState = "moved"   // it has joined or committed here, so its offsets are no longer copied
 	Both    GroupState = "both"    // it has moved, and still has members at the source
 )
@@ -145,7 +150,7 @@ const ReportInterval = 10 * time.Second
 // Silence returns for how long no mirror has reported. running is false if that is too long.
 func (s *State) Silence(nowMillis int64) (_ time.Duration, running bool) {
 	silence := age(max(s.ReportedMillis, s.CreatedMillis), nowMillis)
-	return silence, silence < 3*ReportInterval
+	return silence, silence < 3*ReportInterval && !s.Progress.Stopped
 }
 
 // age is the time since a moment. A moment in the future comes from a clock that has stepped back: it is not recent.

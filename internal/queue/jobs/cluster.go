@@ -81,6 +81,8 @@ type Log struct {
 	Topic      string
 	ID         [16]byte
 	Partitions []Extent // by number
+	// CopyOf is the id of the topic's source, if it is a mirror or was one. Only a node sets it.
+	CopyOf [16]byte
 }
 
 // Extent is which offsets a partition has.
@@ -93,6 +95,11 @@ type Extent struct {
 
 // IDText returns the topic's id as dead letters have it.
 func (l *Log) IDText() string { return queuewire.TopicIDText(l.ID) }
+
+// isNamedBy reports whether a dead letter with this id of a topic is of this one.
+func (l *Log) isNamedBy(id string) bool {
+	return id == l.IDText() || l.CopyOf != [16]byte{} && id == queuewire.TopicIDText(l.CopyOf)
+}
 
 // Has reports whether the topic has a partition.
 func (l *Log) Has(partition int32) bool { return partition >= 0 && int(partition) < len(l.Partitions) }

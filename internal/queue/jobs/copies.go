@@ -68,7 +68,7 @@ func (l *Letter) hasRecord(ctx context.Context, reader *recordReader) (bool, err
 // toCopy returns those of the dead letters that can and may be published as copies, in their order.
 func (d *redriving) toCopy(ctx context.Context, log *Log, lost []Letter) ([]Letter, error) {
 	copies := slices.DeleteFunc(slices.Clone(lost), func(l Letter) bool {
-		ofEarlierTopic := l.topicID != log.IDText()
+		ofEarlierTopic := !log.isNamedBy(l.topicID)
 		return l.content().Key == nil && l.content().Value == nil || ofEarlierTopic && !d.Republish
 	})
 	slices.SortFunc(copies, func(x, y Letter) int {
@@ -184,7 +184,7 @@ func StoredHeaders(headers []kgo.RecordHeader) []record.RecordHeader {
 
 // hasPlaceIn reports whether the job's partition and offset are those of a topic.
 func (l *Letter) hasPlaceIn(log *Log) bool {
-	return log.Has(l.job.Partition) && (l.topicID == "" || l.topicID == log.IDText())
+	return log.Has(l.job.Partition) && (l.topicID == "" || log.isNamedBy(l.topicID))
 }
 
 // partitionIn returns where the job goes: to the partition of the original, whoever has chosen that. In another topic its key decides.
@@ -248,7 +248,7 @@ func (d *redriving) whyNoCopy(ctx context.Context, l *Letter) string {
 		return needs + ", and its dead letter has neither key nor value"
 	case err == nil && f.Unwritable:
 		return fmt.Sprintf("%s, and you may not write topic %s", needs, d.queue.Topic)
-	case err != nil || l.topicID != f.Log.IDText(): // after an error the cause is a guess
+	case err != nil || !f.Log.isNamedBy(l.topicID): // after an error the cause is a guess
 		return needs + ", and its topic may have been created again since it failed" + allow
 	}
 	return needs + ". Another group of the topic would get that too, or the topic is compacted" + allow

@@ -59,6 +59,9 @@ func (s *Service) ThisRun() (int32, Owner) {
 // Hold returns what a restored cluster does not do yet.
 func (d Definitions) Hold() cluster.Hold { return d.image.Hold() }
 
+// IsMirror reports whether a topic's jobs are still those of another cluster.
+func (d Definitions) IsMirror(topic string) bool { return d.image.IsMirror(topic) }
+
 // AwaitResume waits until the cluster has no hold. It returns false if ctx ends first. A cluster that serves never
 // gets a hold again.
 func (s *Service) AwaitResume(ctx context.Context) bool {

@@ -183,8 +183,8 @@ func TestMirrorReportsWhatItCannotCopy(t *testing.T) {
 		r.awaitSame("expired", 1)
 		r.awaitSame("remade", 1)
 		stop()
-		r.target.Await("the status notices it", func() bool { return r.statusOf("good").State == admin.MirrorStopped })
-		if behind := r.target.Gauge("fanfold_mirror_behind_seconds"); behind < 3*30 {
+		r.target.Pass(30 * time.Second)
+		if behind := r.target.Gauge("fanfold_mirror_behind_seconds"); behind < 3*30 || r.statusOf("good").State != admin.MirrorStopped {
 			t.Errorf("three mirrors that do not run are %v seconds behind together", behind)
 		}
 

@@ -33,7 +33,7 @@ func TestMirrorBringsOffsetsUntilTheGroupMoves(t *testing.T) {
 		commitAt(r.source, "ahead", 9)
 		stop := r.run(r.config())
 		r.awaitGroup("joins", mirrorwire.Ready)
-		r.awaitGroup("ahead", mirrorwire.Behind)
+		r.awaitWhy("ahead", mirrorwire.Ready, "beyond what the copy will get")
 		if got := committedAt(r.target, "joins"); got.At != 1 || got.LeaderEpoch != -1 || got.Metadata != "note" {
 			t.Errorf("the copied offset is %+v", got)
 		}
@@ -47,7 +47,12 @@ func TestMirrorBringsOffsetsUntilTheGroupMoves(t *testing.T) {
 		}
 		member.Close()
 		commitAt(r.target, "commits", 2)
+		r.awaitGroup("joins", mirrorwire.Moved)
+		r.awaitGroup("commits", mirrorwire.Moved)
 		stop()
+		if s := r.statusOf("orders"); s.State != admin.MirrorStopped {
+			t.Errorf("after the mirror's end the topic is %s", s.State)
+		}
 		r.target.Node(1).Kill(crashfs.DropAll, true)
 		r.target.Mend()
 		retention := []kadm.AlterConfig{{Name: "retention.ms", Value: new("-1")}}
@@ -57,8 +62,8 @@ func TestMirrorBringsOffsetsUntilTheGroupMoves(t *testing.T) {
 			commitAt(r.source, group, 3)
 		}
 		r.run(r.config())
-		r.awaitGroup("joins", mirrorwire.Moved)
-		r.awaitGroup("commits", mirrorwire.Moved)
+		r.awaitWhy("joins", mirrorwire.Failing, "2 records further at the source")
+		r.awaitWhy("commits", mirrorwire.Failing, "1 record further at the source")
 		r.target.Await("the offset that stays is copied", func() bool { return committedAt(r.target, "stays").At == 3 })
 		if joins, commits := committedAt(r.target, "joins").At, committedAt(r.target, "commits").At; joins != 1 || commits != 2 {
 			t.Errorf("the groups that have moved are at %d and %d", joins, commits)
@@ -69,6 +74,69 @@ func TestMirrorBringsOffsetsUntilTheGroupMoves(t *testing.T) {
 		r.target.Await("the deleted group comes again", func() bool { return committedAt(r.target, "joins").At == 3 })
 		r.source.Connect(kgo.ConsumerGroup("stays"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
 		r.awaitGroup("stays", mirrorwire.Active)
+	})
+}
+
+// One group has joined here before its topic was mirrored, and another one is deleted here.
+func TestMirrorBringsOffsetsThatAGroupLacks(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 1)
+		must(t, write(r.source.Client, t, "orders", 0, "a", "b", "c", "d"))
+		commitAt(r.source, "early", 1)
+		commitAt(r.source, "deleted", 2)
+		there := r.source.Connect(kgo.ConsumerGroup("early"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		r.target.CreateTopic("payments", 1)
+		r.target.Connect(kgo.ConsumerGroup("early"), kgo.ConsumeTopics("payments"))
+		r.target.Pass(10 * time.Second)
+		r.run(r.config())
+		r.awaitWhy("early", mirrorwire.Both, "lacks some of its offsets")
+		there.Close()
+		commitAt(r.source, "early", 3)
+		r.awaitGroup("early", mirrorwire.Moved)
+		if got := committedAt(r.target, "early").At; got != 3 {
+			t.Errorf("the group that had moved would begin at %d", got)
+		}
+
+		r.awaitGroup("deleted", mirrorwire.Ready)
+		_, err := r.target.Client.Admin.DeleteGroup(t.Context(), "deleted")
+		must(t, err)
+		r.target.Pass(3 * time.Second)
+		if got := committedAt(r.target, "deleted").At; got != 2 {
+			t.Errorf("the deleted group is shown as ready, and is at %d", got)
+		}
+	})
+}
+
+func TestGroupThatCommitsWithoutJoiningIsActive(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 1)
+		must(t, write(r.source.Client, t, "orders", 0, "a", "b", "c", "d"))
+		r.run(r.config())
+		for offset := range int64(4) {
+			commitAt(r.source, "flink", offset)
+			r.source.Pass(30 * time.Second)
+			if got := r.status().Groups[0].State; offset > 0 && got != mirrorwire.Active {
+				t.Errorf("between two commits it is %s", got)
+			}
+		}
+		r.awaitGroup("flink", mirrorwire.Ready)
+	})
+}
+
+func TestStreamsApplicationMovesWithItsTopics(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		for _, topic := range []string{"orders", "app-x-repartition"} {
+			r.source.CreateTopic(topic, 1)
+			must(t, r.source.Client.Admin.CommitAllOffsets(t.Context(), "app", kadm.Offsets{topic: {0: {Topic: topic}}}))
+		}
+		stop := r.run(r.config("orders"))
+		r.awaitWhy("app", mirrorwire.Failing, "app-x-repartition would be lost")
+		stop()
+		r.run(r.config())
+		r.awaitGroup("app", mirrorwire.Writes)
+		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "app-*")
+		must(t, err)
+		r.awaitGroup("app", mirrorwire.Ready)
 	})
 }
 
@@ -93,6 +161,8 @@ func TestPromotionChecksTheSource(t *testing.T) {
 		must(t, write(producer, t, "orders", 0, "open"))
 		const held = `open transaction "shop" holds partition 0 back at offset 1`
 		r.awaitText("orders", held)
+		commitAt(r.source, "uncommitted", 2)
+		r.awaitGroup("uncommitted", mirrorwire.Behind)
 		if s := r.statusOf("orders"); s.Lag != 1 || s.State != admin.MirrorCopying {
 			t.Errorf("behind an open transaction the status is %+v", s)
 		}
@@ -119,7 +189,7 @@ func TestPromotionChecksTheSource(t *testing.T) {
 		must(t, write(r.source.Client, t, "orders", 0, "forgotten", "producer"))
 		commitAt(r.source, "last", 5)
 		r.awaitText("orders", "the source has 2 records that this topic did not get")
-		r.awaitGroup("last", mirrorwire.Behind)
+		r.awaitWhy("last", mirrorwire.Ready, "beyond what the copy will get")
 		if got := bounds(r.target, "orders"); got != "0-4 " || committedAt(r.target, "last").At != 3 {
 			t.Errorf("the topic has the offsets %s, and the group would skip to %d", got, committedAt(r.target, "last").At)
 		}
@@ -158,6 +228,8 @@ func TestQueueMovesAtThePromotion(t *testing.T) {
 		if s.AllConfigs.Value("share.delivery.count.limit") != "7" || s.DeadTopic != "dlq.jobs" || *s.Dead != 1 {
 			t.Errorf("the queue here: %+v", s)
 		}
+		r.target.Call(http.MethodPost, "queues/jobs/redrive", "{}")
+		r.target.WantJobs("jobs", "dead:1 ")
 	})
 }
 
@@ -196,6 +268,10 @@ func TestQueueOnAMirrorWaits(t *testing.T) {
 		if want := []string{"retried", "again", "ready", "tick"}; !slices.Equal(got, want) {
 			t.Errorf("the worker gets %q, want %q", got, want)
 		}
+		tick := r.target.Read("jobs")[5].Headers[2]
+		if at, err := time.Parse(time.RFC3339, string(tick.Value)); err != nil || at.Before(*r.statusOf("jobs").PromotedAt) {
+			t.Errorf("the source had the tick %s", tick.Value)
+		}
 	})
 }
 
@@ -226,5 +302,60 @@ func TestPromotionWithoutTheSource(t *testing.T) {
 		}
 		r.target.WantJobs("jobs", "retried:1 again:1 ready:1 ")
 		r.source.Mend()
+	})
+}
+
+func TestMirrorOfAMirrorIsRefused(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("unused", 1)
+		r.target.CreateTopic("own", 1)
+		r.run(r.config("unused"))
+		r.awaitSame("unused", 0)
+		back := &mirrorRig{t: t, source: r.target, target: r.source}
+		back.run(back.config())
+		back.awaitSame("own", 0)
+		if left := back.status().Left; len(left) != 1 || !strings.Contains(left[0].Why, "a mirror at the source too") {
+			t.Errorf("left out: %+v", left)
+		}
+		must(t, write(r.source.Client, t, "unused", 0, "still written"))
+	})
+}
+
+// After a failover the first cluster has lost its topic, and still knows the group.
+func TestMirrorReplacesAGroupWithoutOffsets(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.target.CreateTopic("orders", 1)
+		must(t, write(r.target.Client, t, "orders", 0, "old"))
+		member := r.target.Connect(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
+		member.PollFetches(t.Context())
+		must(t, member.CommitUncommittedOffsets(t.Context()))
+		member.Close()
+		r.source.CreateTopic("orders", 1)
+		must(t, write(r.source.Client, t, "orders", 0, "a", "b"))
+		commitAt(r.source, "billing", 1)
+		r.source.Connect(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		_, err := r.target.Client.Admin.DeleteTopic(t.Context(), "orders")
+		must(t, err)
+		r.run(r.config())
+		r.awaitGroup("billing", mirrorwire.Active)
+		r.target.Await("the offset is copied", func() bool { return committedAt(r.target, "billing").At == 1 })
+	})
+}
+
+func TestForcedPromotionLeavesOutOnlyWhatFails(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.Call(http.MethodPut, "queues/good", `{"partitions":1}`)
+		r.source.Call(http.MethodPut, "queues/failed", `{"partitions":1}`)
+		r.source.Call(http.MethodPut, "queues/bad", `{"partitions":1,"dead_letter_queue":"failed"}`)
+		r.run(r.config("good", "bad"))
+		r.awaitGroup("bad", mirror.IsQueue)
+		for _, dryRun := range []bool{true, false} {
+			promoted, err := r.promote(r.config(), mirror.PromoteOptions{Force: true, DryRun: dryRun}, "*")
+			wantError(t, err, "bad is not promoted")
+			if len(promoted) != 1 || promoted[0].Topic != "good" {
+				t.Errorf("promoted: %+v", promoted)
+			}
+		}
+		must(t, write(r.target.Connect(), t, "good", 0, "written here"))
 	})
 }

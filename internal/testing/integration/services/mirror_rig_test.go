@@ -96,8 +96,15 @@ func (r *mirrorRig) awaitText(topic, text string) {
 
 func (r *mirrorRig) awaitGroup(group string, state mirrorwire.GroupState) {
 	r.t.Helper()
-	r.target.Await(fmt.Sprint("group ", group, " is ", state), func() bool {
-		return slices.ContainsFunc(r.status().Groups, func(g mirror.GroupStatus) bool { return g.Group == group && g.State == state })
+	r.awaitWhy(group, state, "")
+}
+
+func (r *mirrorRig) awaitWhy(group string, state mirrorwire.GroupState, why string) {
+	r.t.Helper()
+	r.target.Await(fmt.Sprint("group ", group, " is ", state, " ", why), func() bool {
+		return slices.ContainsFunc(r.status().Groups, func(g mirror.GroupStatus) bool {
+			return g.Group == group && g.State == state && strings.Contains(g.Why, why)
+		})
 	})
 }
 

@@ -1,0 +1,16 @@
+package catalog
+
+import (
+	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+)
+
+// MirrorState returns the state of a topic that is a mirror, or was one. found is false for others.
+func MirrorState(image *cluster.Image, topic string) (_ mirrorwire.State, found bool) {
+	d, found := image.Definition(mirrorwire.StatePrefix + topic)
+	if !found {
+		return mirrorwire.State{}, false
+	}
+	state, _ := mirrorwire.ParseState(d.Value) // only package mirrorplan writes it
+	return state, true
+}

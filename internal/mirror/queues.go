@@ -40,13 +40,19 @@ func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.List
 			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Name})
 		}
 		asking, cancel := context.WithTimeout(ctx, askWithin)
-		resp, err := req.RequestWith(asking, m.source)
+		shards := m.source.RequestSharded(asking, req) // a group that is hidden must not hide the others
 		cancel()
-		if err != nil && r.failure == nil {
-			r.failure = fmt.Errorf("its queues are not known: %w", m.source.explain(ctx, err))
-		}
-		for i := 0; resp != nil && i < len(resp.Groups); i++ {
-			m.addQueues(ctx, r, &resp.Groups[i], ends, known)
+		for _, shard := range shards {
+			if shard.Err != nil {
+				for _, g := range shard.Req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups {
+					r.miss(g.GroupID, shard.Err)
+				}
+				continue
+			}
+			resp := shard.Resp.(*kmsg.DescribeShareGroupOffsetsResponse)
+			for i := range resp.Groups {
+				m.addQueues(ctx, r, &resp.Groups[i], ends, known)
+			}
 		}
 	}
 	for _, queues := range r.queues {

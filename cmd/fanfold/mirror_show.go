@@ -161,7 +161,7 @@ var groupAdvice = map[mirrorwire.GroupState]string{
 	mirrorwire.Moved:   "nothing: it reads here",
 	mirrorwire.Both:    "it reads in both clusters: stop it at the source",
 	mirrorwire.Failing: "do not move it: see below",
-	mirror.Unknown:     "run the mirror",
+	mirror.Unknown:     "run the mirror, and look again",
 	mirror.IsQueue:     "stop its workers at the source, and promote",
 }
 

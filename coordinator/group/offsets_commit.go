@@ -54,11 +54,17 @@ func (m *Machine) commitTo(now time.Time, body *kmsg.OffsetCommitRequest, of *Pr
 		out := &resp.Topics[i]
 		out.Topic, out.TopicID = body.Topics[i].Topic, body.Topics[i].TopicID
 		out.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.partitions))
+		keeps := g != nil && mirrorwire.IsFill(&body.UnknownTags) && !m.hasLeftBehind(g, t.topic.Name)
 		for j := range t.partitions {
 			p := &t.partitions[j]
 			code := t.check(p, body.Version)
 			if code == 0 {
 				code = refused
+			}
+			if code == 0 && keeps {
+				if _, has := g.offsets.get(t.topic.Name, p.Partition); has {
+					code = mirrorwire.ErrMoved.Code
+				}
 			}
 			if code == 0 {
 				if bytes += len(g.id) + len(t.topic.Name) + offsetRecordBytes; p.Metadata != nil {
@@ -147,17 +153,28 @@ func (m *Machine) commitGroup(now time.Time, body *kmsg.OffsetCommitRequest, top
 }
 
 // hasMovedHere reports whether a group has had a member here, or has committed an offset itself. From then on it takes
-// no copied offsets, until it is deleted.
+// no copied offsets until it is deleted, except by mirrorwire.SetFill.
 func (g *group) hasMovedHere() bool {
-	if g.protocolType() != "" || g.pendingOffsets > 0 {
-		return true
-	}
+	return g.protocolType() != "" || g.pendingOffsets > 0 || g.hasOwnOffsets()
+}
+
+func (g *group) hasOwnOffsets() bool {
 	for _, t := range g.offsets.topics {
-		if slices.ContainsFunc(t.partitions, func(c committed) bool { return !c.copied }) {
+		if t.hasOwn() {
 			return true
 		}
 	}
 	return false
+}
+
+// hasOwn reports whether an offset is no copy. t may be nil.
+func (t *topicOffsets) hasOwn() bool {
+	return t != nil && slices.ContainsFunc(t.partitions, func(c committed) bool { return !c.copied })
+}
+
+// hasLeftBehind reports whether a group has moved here only with other topics, as when several programs share its name.
+func (m *Machine) hasLeftBehind(g *group, topic string) bool {
+	return g.hasOwnOffsets() && !g.offsets.topics[topic].hasOwn() && !m.subscribes(g, topic)
 }
 
 // checkCommit returns why somebody with this member id and generation may not commit. The
@@ -197,11 +214,6 @@ func (m *Machine) commitPartition(now time.Time, g *group, topic Topic, p *kmsg.
 		topic:       topic.ID,
 		logEpoch:    m.logEpochAtCommit(g, topic, p.Partition),
 		copied:      mirrorwire.IsCopy(&body.UnknownTags),
-	}
-	if c.copied && mirrorwire.IsFill(&body.UnknownTags) {
-		if _, has := g.offsets.get(topic.Name, p.Partition); has {
-			return mirrorwire.ErrMoved.Code
-		}
 	}
 	if p.Metadata != nil {
 		c.metadata = *p.Metadata

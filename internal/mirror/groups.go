@@ -50,8 +50,9 @@ type syncedGroup struct {
 	isNew   bool                // this is the first round that knows it
 
 	// A consumer that assigns its partitions itself, as Flink does, shows only by its commits. They may be minutes apart.
-	changedAt time.Time
-	pause     time.Duration // the longest before a commit without members
+	neverJoins bool
+	changedAt  time.Time
+	pause      time.Duration // the longest before a commit without members
 
 	here   map[place]committed // at the target
 	sentAt time.Time
@@ -179,6 +180,7 @@ func (m *Mirror) readGroups(ctx context.Context, r *readers, listed []admin.List
 			if err != nil {
 				r.miss(l.Name, err)
 			} else if len(offsets) > 0 {
+				g.neverJoins = l.ProtocolType == ""
 				g.see(offsets, l.State != "Empty" && l.State != "Dead")
 				g.others = others
 				known[l.Name] = g
@@ -215,7 +217,7 @@ func (g *syncedGroup) see(offsets map[place]committed, members bool) {
 	switch {
 	case members:
 		g.pause = 0
-	case changed && !g.isNew && !g.members:
+	case changed && !g.isNew && g.neverJoins:
 		g.pause = max(g.pause, time.Since(g.changedAt))
 	}
 	if changed || members {

@@ -143,8 +143,8 @@ func (r *groupRound) replace(ctx context.Context, g *syncedGroup, want wanted) e
 	return r.copy(ctx, g, want)
 }
 
-// copy sends a group's offsets, and finds out whether it has moved. Then it gets only those that it lacks, as for a topic that
-// was mirrored later. They are sent once, so they must be its last ones.
+// copy sends a group's offsets, and finds out whether it has moved. Then it is offered those that it lacks or that are
+// further, as for a topic whose consumers move later. It may take them only once, so they must be its last ones.
 func (r *groupRound) copy(ctx context.Context, g *syncedGroup, want wanted) error {
 	joined := r.states[g.Name] != ""
 	known := g.moved && joined || !g.moved && !joined && maps.Equal(want.offsets, g.here)
@@ -160,9 +160,9 @@ func (r *groupRound) copy(ctx context.Context, g *syncedGroup, want wanted) erro
 		g.sentAt = time.Now()
 	}
 	lacking := maps.Clone(want.offsets)
-	maps.DeleteFunc(lacking, func(p place, _ committed) bool {
-		_, has := g.here[p]
-		return has
+	maps.DeleteFunc(lacking, func(p place, c committed) bool {
+		here, has := g.here[p]
+		return has && here.offset >= c.offset
 	})
 	if !g.moved || len(lacking) == 0 || want.behind || g.members || g.active() && !r.promoting {
 		return nil
@@ -190,16 +190,16 @@ func (r *groupRound) commit(ctx context.Context, g *syncedGroup, offsets map[pla
 		return false, r.target.explain(ctx, err)
 	}
 	code := int16(0)
-	for _, t := range resp.Topics {
+	for i, t := range resp.Topics[:min(len(resp.Topics), len(req.Topics))] { // in the order of the request
 		for _, p := range t.Partitions {
 			code = cmp.Or(code, p.ErrorCode)
+			if at := (place{req.Topics[i].Topic, p.Partition}); p.ErrorCode == 0 {
+				g.here[at] = offsets[at]
+			}
 		}
 	}
 	if code == mirrorwire.ErrMoved.Code {
 		return true, nil
-	}
-	if code == 0 {
-		maps.Copy(g.here, offsets)
 	}
 	return false, r.target.refusal(code, nil, "read group "+g.Name+" and its topics")
 }
@@ -238,36 +238,41 @@ func (r *groupRound) judge(g *syncedGroup, want wanted, err error) {
 		g.Why = "its offset at the source is beyond what the copy will get, so it goes on at the copy's end"
 	case len(g.others) > 0:
 		g.Why = "it also has offsets in topics that this mirror does not copy: " + SomeOf(g.others)
-	case g.pause > 0:
-		g.Why = "it commits without joining, so it counts as active until it has been silent for twice its usual time, or for two minutes"
+	case g.neverJoins:
+		g.Why = "it commits without joining, so only its commits show whether it runs: be sure that its consumers have stopped"
 	}
 }
 
-// judgeMoved compares the offsets of a group that takes no copied ones any more.
+// judgeMoved compares the offsets of a group that has its own here.
 func (r *groupRound) judgeMoved(g *syncedGroup, want wanted) {
 	var again int64
-	lacks := false
+	var lacks, further bool
 	for p := range g.offsets {
 		here, has := g.here[p]
 		lacks = lacks || !has
 		if copied, ok := want.offsets[p]; has && ok {
 			again += max(0, copied.offset-here.offset)
+			further = further || here.offset > copied.offset
 		}
 	}
-	g.State = mirrorwire.Moved
-	readsHere := r.states[g.Name] != "" && r.states[g.Name] != "Empty"
 	switch {
 	case g.members || g.busy && !g.isNew:
 		g.State = mirrorwire.Both
-	case again > 0 && !readsHere:
+	case again > 0:
 		g.State = mirrorwire.Failing
 	case lacks && !r.dryRun:
 		g.State = mirrorwire.Behind
+	default:
+		g.State = mirrorwire.Moved
+	}
+	remedy := "run: fanfold group delete " + g.Name
+	if further { // that would set its other partitions back
+		remedy = "set these partitions with: fanfold group reset-offsets " + g.Name
 	}
 	switch {
 	case again > 0:
-		g.Why = fmt.Sprintf("it has joined or committed here, and is %s further at the source; to go on there, stop its consumers and run: fanfold group delete %s",
-			units.Plural(again, "record"), g.Name)
+		g.Why = fmt.Sprintf("it has joined or committed here, and is %s further at the source; to go on there, stop its consumers and %s",
+			units.Plural(again, "record"), remedy)
 	case lacks:
 		g.Why = "it has joined or committed here, and lacks some of its offsets; they are copied when it has stopped at the source"
 	}

@@ -217,7 +217,9 @@ func strayText(offsets int64) string {
 // promotion without the source needs them.
 func (m *Mirror) addReaders(p *mirrorwire.Progress, state *mirrorwire.Mirror, last *reported) (failure error) {
 	r := m.groups.Load()
+	missing := mirrorwire.Failing
 	if r == nil || !r.topics[state.Topic] {
+		missing = Unknown
 		r = &readers{failure: errors.New("the source's groups have not been read yet")}
 	}
 	p.Groups = slices.Clone(r.groups[state.Topic])
@@ -226,7 +228,7 @@ func (m *Mirror) addReaders(p *mirrorwire.Progress, state *mirrorwire.Mirror, la
 	if r.failure != nil {
 		for _, g := range last.progress.Groups {
 			if g.State != mirrorwire.Moved {
-				g = mirrorwire.Group{Name: g.Name, State: mirrorwire.Failing, Why: r.failure.Error()}
+				g = mirrorwire.Group{Name: g.Name, State: missing, Why: r.failure.Error()}
 			}
 			if !slices.ContainsFunc(p.Groups, func(other mirrorwire.Group) bool { return other.Name == g.Name }) {
 				p.Groups = append(p.Groups, g)

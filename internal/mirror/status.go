@@ -25,9 +25,9 @@ type GroupStatus struct {
 	Why    string                `json:"why,omitempty"`
 }
 
-// States of a GroupStatus that no report has.
+// Further states of a GroupStatus.
 const (
-	Unknown mirrorwire.GroupState = "unknown" // no mirror runs
+	Unknown mirrorwire.GroupState = "unknown" // no mirror runs, or it has just begun
 	IsQueue mirrorwire.GroupState = "queue"   // it moves with the promotion of its topic
 )
 

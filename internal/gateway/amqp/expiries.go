@@ -73,6 +73,11 @@ func (g *Gateway) dueQueues(plan *expiries) (due []*Queue) {
 		if q == nil || lifetime(q) <= 0 {
 			continue
 		}
+		if g.queues.Definitions().IsMirror(q.Topic) { // it is used at the source, and gets most of its time after the promotion
+			g.touch(q)
+			plan.set(first.name, now.Add(max(lifetime(q)/10, tidyAgain)))
+			continue
+		}
 		g.mu.Lock()
 		at := g.mu.used[first.name].Add(lifetime(q))
 		g.mu.Unlock()

@@ -125,9 +125,6 @@ func (g *Gateway) expire(ctx context.Context, plan *expiries) (next time.Duratio
 			again = lifetime(q)
 		case !q.Exclusive && g.queues.Definitions().Hold() == cluster.HoldAll:
 			again = max(lifetime(q), tidyAgain)
-		case g.queues.Definitions().IsMirror(q.Topic): // it is used at the source, and gets most of its time after the promotion
-			g.touch(q)
-			again = max(lifetime(q)/10, tidyAgain)
 		case u.idle < lifetime(q):
 			again = lifetime(q) - u.idle
 			g.mu.Lock()

@@ -163,7 +163,8 @@ func SetCopy(request *kmsg.Tags) { request.Set(protocol.TagMirror, []byte{0}) }
 // IsCopy reads what SetCopy has set.
 func IsCopy(request *kmsg.Tags) bool { return queuewire.TagValue(request, protocol.TagMirror) != nil }
 
-// SetFill is SetCopy for an OffsetCommit that a group accepts even if it has moved, but only where it has no offset.
+// SetFill is SetCopy for an OffsetCommit that a group accepts even if it has moved: where it has no offset, and for
+// a topic that it has not read here while it has read others.
 func SetFill(request *kmsg.Tags) { request.Set(protocol.TagMirror, []byte{1}) }
 
 // IsFill reads what SetFill has set.

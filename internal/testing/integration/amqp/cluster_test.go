@@ -12,6 +12,7 @@ import (
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
@@ -198,6 +199,24 @@ func TestOnlyTheMajorityLetsQueuesExpire(t *testing.T) {
 		s.heal()
 		s.pass(10 * time.Second)
 		c.ready(0)
+	})
+}
+
+func TestAQueueOnAMirrorExpiresOnlyAfterThePromotion(t *testing.T) {
+	simulate(t, 0, func(s simulation) {
+		s.at(1).declare("q", rabbit.Table{"x-expires": 10_000})
+		operator := s.operator()
+		made, err := operator.CallMirrors(s.t.Context(), mirrorwire.Call{Follow: []mirrorwire.Follow{{Topic: "q", Starts: []int64{0}}}})
+		must(s.t, err)
+		s.pass(time.Minute)
+		_, err = operator.CallMirrors(s.t.Context(), mirrorwire.Call{Promote: []mirrorwire.Promote{{ID: made.Mirrors[0].ID, Ends: []int64{0}}}})
+		must(s.t, err)
+		if s.pass(5 * time.Second); !s.exists("q") {
+			s.t.Error("the time as a mirror has counted")
+		}
+		if s.pass(10 * time.Second); s.exists("q") {
+			s.t.Error("the queue does not expire")
+		}
 	})
 }
 

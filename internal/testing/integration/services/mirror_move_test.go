@@ -86,8 +86,10 @@ func TestMirrorBringsOffsetsThatAGroupLacks(t *testing.T) {
 		commitAt(r.source, "deleted", 2)
 		there := r.source.Connect(kgo.ConsumerGroup("early"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
 		r.target.CreateTopic("payments", 1)
-		r.target.Connect(kgo.ConsumerGroup("early"), kgo.ConsumeTopics("payments"))
-		r.target.Pass(10 * time.Second)
+		must(t, write(r.target.Client, t, "payments", 0, "own"))
+		here := r.target.Connect(kgo.ConsumerGroup("early"), kgo.ConsumeTopics("payments"))
+		here.PollFetches(t.Context())
+		must(t, here.CommitUncommittedOffsets(t.Context()))
 		r.run(r.config())
 		r.awaitWhy("early", mirrorwire.Both, "lacks some of its offsets")
 		there.Close()
@@ -96,6 +98,8 @@ func TestMirrorBringsOffsetsThatAGroupLacks(t *testing.T) {
 		if got := committedAt(r.target, "early").At; got != 3 {
 			t.Errorf("the group that had moved would begin at %d", got)
 		}
+		commitAt(r.source, "early", 4)
+		r.target.Await("it has only paused at the source, and is followed", func() bool { return committedAt(r.target, "early").At == 4 })
 
 		r.awaitGroup("deleted", mirrorwire.Ready)
 		_, err := r.target.Client.Admin.DeleteGroup(t.Context(), "deleted")

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
@@ -54,6 +55,10 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 	succeed(t, "", "queue", "create", "jobs")
 	succeed(t, "a\n", "produce", "jobs")
 	succeed(t, "", "queue", "work", "jobs", "--exec", "true", "-n", "1")
+	mirror := mirrorwire.Call{Follow: []mirrorwire.Follow{{Topic: "copy", Starts: []int64{0}}}}
+	if _, err := mirror.Ask(t.Context(), s.client()); err != nil {
+		t.Fatal(err)
+	}
 	there := map[string]bool{}
 	for began := time.Now(); !there["fanfold_group_processing_seconds"] && time.Since(began) < readyWithin; pause(t.Context(), 200*time.Millisecond) {
 		there = metricsAt(t, "http://"+address+"/metrics") // groups are looked at now and then

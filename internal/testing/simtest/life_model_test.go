@@ -220,8 +220,9 @@ var lifeModel = porcupine.NondeterministicModel{
 	Equal: func(a, b any) bool { return a == b },
 }
 
-// linearizable reports whether the model explains the answers that have come until some time.
-func linearizable(calls []lifeCall, until time.Duration) bool {
+// linearizable reports whether the model explains the answers that have come until some time. It also reports true if
+// it has not decided by the deadline, unless that is zero.
+func linearizable(calls []lifeCall, until time.Duration, deadline time.Time) bool {
 	var ops []porcupine.Operation
 	for _, c := range calls {
 		if c.answer == saidRefused || c.start > until {
@@ -234,16 +235,25 @@ func linearizable(calls []lifeCall, until time.Duration) bool {
 		c.optional = c.optional || c.end > until
 		ops = append(ops, op)
 	}
-	return porcupine.CheckOperations(lifeModel.ToModel(), ops)
+	var within time.Duration
+	if !deadline.IsZero() {
+		within = max(time.Until(deadline), 1)
+	}
+	return porcupine.CheckOperationsTimeout(lifeModel.ToModel(), ops, within) != porcupine.Illegal
 }
 
 // checkLife returns an error with the calls up to the first answer that the model cannot explain.
-func checkLife(calls []lifeCall) error {
-	if linearizable(calls, math.MaxInt64) {
+// It returns nil if a deadline passes first.
+func checkLife(calls []lifeCall, deadline time.Time) error {
+	if linearizable(calls, math.MaxInt64, deadline) {
 		return nil
 	}
 	slices.SortStableFunc(calls, func(a, b lifeCall) int { return cmp.Compare(a.end, b.end) })
-	wrong := calls[slices.IndexFunc(calls, func(c lifeCall) bool { return !linearizable(calls, c.end) })]
+	first := slices.IndexFunc(calls, func(c lifeCall) bool { return !linearizable(calls, c.end, deadline) })
+	if first < 0 && !deadline.IsZero() {
+		return nil
+	}
+	wrong := calls[first]
 	var text strings.Builder
 	for _, c := range calls {
 		if c.start <= wrong.end {

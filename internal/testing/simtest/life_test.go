@@ -51,6 +51,8 @@ type life struct {
 	faults               []string // nil: none, and nobody hangs up
 	actions              []string // nil: each round has its own choice
 	serve                func(*node.Node) node.Core
+	// patience limits the check, for a search that can try another seed. To refute some histories takes many minutes. 0: no limit.
+	patience time.Duration
 }
 
 const (
@@ -112,12 +114,16 @@ func (l life) simulate(t *testing.T) (dir string, err error) {
 	for _, complaint := range slices.Compact(r.w.mu.complaints) {
 		err = errors.Join(err, errors.New(complaint))
 	}
+	var deadline time.Time
+	if l.patience > 0 {
+		deadline = time.Now().Add(l.patience)
+	}
 	answers := map[lifeAnswer]int{}
 	for _, q := range slices.Concat(r.groups...) {
 		for _, c := range q.calls {
 			answers[c.answer]++
 		}
-		if wrong := checkLife(q.history()); wrong != nil {
+		if wrong := checkLife(q.history(), deadline); wrong != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", q.Queue, wrong))
 		}
 	}

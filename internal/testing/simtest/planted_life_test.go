@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/node"
@@ -98,6 +99,7 @@ func TestPlantedFaultsOfQueueLife(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			const tries = 200
 			l := life{nodes: 1, users: p.users, rounds: 4, actions: p.actions, serve: func(n *node.Node) node.Core { return tamperingNode{n, p.tamper} }}
+			l.patience = 10 * time.Second
 			for l.seed = 1; l.seed <= tries; l.seed++ {
 				dir, wrong := l.simulate(t)
 				if err := os.RemoveAll(dir); err != nil {

@@ -85,7 +85,7 @@ func TestLateUploadOfOldLeaderIsRemoved(t *testing.T) {
 		r.fill(4)
 		late := make(chan func() error, 100)
 		r.store.SetFault(func(ctx context.Context, req storetest.Request, do func() error) error {
-			if req.Verb != "PUT" {
+			if req.Verb != "PUT" || isMark(req.Key) { // keys does not count those
 				return do()
 			}
 			late <- do

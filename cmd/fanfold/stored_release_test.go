@@ -35,6 +35,15 @@ func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
 	}
 	r.checkSchedule()
 	r.checkPush()
+	if strings.Contains(archive, tieringRelease) {
+		return // the features below are newer
+	}
+	r.checkEncryption()
+	r.checkSnoozedJob()
+	r.checkMirror()
+	if !fromBackup { // the outbox table is not part of a backup
+		t.Run("outbox", r.checkOutbox)
+	}
 }
 
 func (r *storedRelease) openNode(archive string, fromBackup bool) {
@@ -69,7 +78,11 @@ func storeOf(root string) string { return "file://" + filepath.Join(root, "store
 func restoreStored(t *testing.T, root string, nodes []*server, seeds []string) {
 	t.Helper()
 	backups := filepath.Join(root, "backups")
-	succeed(t, "", "backup", "verify", backups)
+	var identity []string
+	if exists(root, "sample.key") {
+		identity = []string{"--identity", filepath.Join(root, "sample.key")}
+	}
+	succeed(t, "", append([]string{"backup", "verify", backups}, identity...)...)
 	if err := os.RemoveAll(filepath.Join(root, "store")); err != nil {
 		t.Fatal(err)
 	}
@@ -78,6 +91,7 @@ func restoreStored(t *testing.T, root string, nodes []*server, seeds []string) {
 			t.Fatal(err)
 		}
 		args := []string{"backup", "restore", backups, "--data-dir", s.dataDir, "--remote-storage-url", storeOf(root)}
+		args = append(args, identity...)
 		if len(seeds) > 0 {
 			args = append(args, "--node-id", strconv.Itoa(i+1), "--seeds", strings.Join(seeds, ","))
 		}
@@ -139,4 +153,41 @@ func (r *storedRelease) checkPush() {
 			r.t.Errorf("the finished job %q is pushed again", job.value)
 		}
 	}
+}
+
+// checkEncryption checks that the backup can be read with the sample's key, and only with it.
+func (r *storedRelease) checkEncryption() {
+	backups := filepath.Join(r.root, "backups")
+	want(r.t, r.ask("backup", "list", backups), "encrypted")
+	restore := []string{"backup", "restore", backups, "--topic", "archive", "--as", "decrypted"}
+	fail(r.t, exitFailed, "--identity", "", append(restore, "--brokers", r.brokers)...)
+	r.ask(append(restore, "--identity", filepath.Join(r.root, "sample.key"))...)
+	want(r.t, r.ask("consume", "decrypted", "-q", "-e"), "tiered 1\ntiered 2\ntiered 3\nlocal\n")
+}
+
+// checkSnoozedJob checks that workers get the snoozed job only after its time, and the job behind it at once.
+func (r *storedRelease) checkSnoozedJob() {
+	until, err := time.Parse(time.RFC3339, strings.TrimSpace(r.listed("snoozed-until.txt")))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	shown := r.ask("job", "show", "exports:0:0")
+	done := sortedLines(r.ask("queue", "work", "exports", "--exec", "cat; echo", "--exit"))
+	if time.Now().After(until) && slices.Contains(done, "snoozed\n") {
+		compareLines(r.t, "jobs after the snooze", done, []string{"snoozed\n", "waiting\n"})
+		return
+	}
+	want(r.t, shown, "snoozed it")
+	compareLines(r.t, "jobs during the snooze", done, []string{"waiting\n"})
+}
+
+// checkMirror compares the mirror with its source's records, and promotes it. The source no longer exists.
+// checkStored has already compared the offsets of the mirrored group.
+func (r *storedRelease) checkMirror() {
+	records := r.ask("consume", "invoices", "-q", "-e", "-f", `%t %p %o %T %K %k %S %s %h\n`)
+	compareLines(r.t, "mirrored records", sortedLines(records), sortedLines(r.listed("mirrored.txt")))
+	produce := []string{"produce", "invoices", "-q", "--brokers", r.brokers}
+	fail(r.t, exitFailed, "mirror", "before the promotion\n", produce...)
+	r.ask("mirror", "promote", "invoices", "--force", "--from", unusedAddress(r.t))
+	succeed(r.t, "after the promotion\n", produce...)
 }

@@ -36,10 +36,14 @@ func TestRollingUpgradeWithQueuesAndTransactions(t *testing.T) {
 	t.Parallel()
 	t.Run(proctest.LastRelease, func(t *testing.T) {
 		longtest.FromCI(t, "it builds the last release")
-		upgradeWithQueues(t, proctest.LastRelease, node.TieringLevel)
+		upgradeWithQueues(t, proctest.LastRelease, proctest.LastReleaseLevel)
+	})
+	t.Run(tieringRelease, func(t *testing.T) {
+		longtest.FromCI(t, "it builds an old release") // the newest one from which the feature level rises
+		upgradeWithQueues(t, tieringRelease, node.TieringLevel)
 	})
 	t.Run(proctest.GatewaysRelease, func(t *testing.T) {
-		longtest.FromCI(t, "it builds an old release") // the newest one from which the feature level rises
+		longtest.OnlyLong(t, "it builds an old release")
 		upgradeWithQueues(t, proctest.GatewaysRelease, node.DefinitionsLevel)
 	})
 	t.Run(queuesRelease, func(t *testing.T) {

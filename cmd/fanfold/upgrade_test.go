@@ -16,10 +16,11 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// The releases before proctest.GatewaysRelease that clusters are upgraded from.
+// The releases, besides those that proctest names, that clusters are upgraded from.
 const (
-	firstRelease  = "5d88dabfd094"
-	queuesRelease = "c8d568a22869" // it has queues and transactions, and no gateways
+	firstRelease   = "5d88dabfd094"
+	queuesRelease  = "c8d568a22869" // it has queues and transactions, and no gateways
+	tieringRelease = "3d7ba9822492" // it has schedules, pushes, backups and tiered storage
 )
 
 // TestRollingUpgrade restarts the nodes of the first release one by one with today's

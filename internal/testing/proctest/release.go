@@ -13,10 +13,13 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release. Its programs and its data must work with today's code.
-const LastRelease = "3d7ba9822492"
+// LastRelease is the commit of the newest release, 0.5. Its programs and its data must work with today's code.
+const LastRelease = "3e4865a70537"
 
-// GatewaysRelease is the release before it. It has feature level 7, so an upgrade from it raises the level.
+// LastReleaseLevel is the feature level of a cluster that runs LastRelease.
+const LastReleaseLevel = 12
+
+// GatewaysRelease is the commit of release 0.3, the first with the HTTP, SQS, SNS and AMQP gateways.
 const GatewaysRelease = "f88bf17b8561"
 
 // ReleaseSource returns a directory with the files of a commit. It is in the user's cache, and all tests

@@ -97,19 +97,19 @@ var commandRows = []row{
 	{"queue list, queue advise", toCount, queueWithJob, steps{command("queue list", `@ +@ +1 `), command("queue advise @", `@ \(share\)`)}},
 	{"queue describe", toDescribe, all(deadJob, addJob), steps{command("queue describe @", `ready +1\b`, `dead +1 in dlq.@`)}},
 	{"queue peek", toPeek, all(deadJob, addJob), steps{command("queue peek @", job), command("queue peek @ --state dead", "bad-address")}},
-	{"queue create (take over a push) (unreleased)", toCreateBare, all(topicWithJob, endpoint, command("queue create @ --no-dead-letters --push {endpoint}")), steps{
+	{"queue create (take over a push) (newer)", toCreateBare, all(topicWithJob, endpoint, command("queue create @ --no-dead-letters --push {endpoint}")), steps{
 		command("queue create @ --take-over-push", "push owner"),
 	}},
 	{"queue create (push) (newer)", toCreateBare, all(topicWithJob, endpoint), steps{
 		command("queue create @ --no-dead-letters --push {endpoint}", "whsec_"), endpointGot(job), soon(command("queue describe @", "answer +200 OK")),
 	}},
-	{"queue create, queue rewind (removals) (unreleased)", toCreate, queueWithJob, steps{
+	{"queue create, queue rewind (removals) (newer)", toCreate, queueWithJob, steps{
 		command("queue create @ --max-length 0 --overflow drop-oldest --dry-run", "would remove 1 job"), ready("@", 1),
 		command("queue create @ --max-length 0 --overflow drop-oldest", "removes 1 job"), dead(1),
 		command("queue rewind @ --to beginning --dry-run", "would remove 1 job"),
 	}},
-	{"cluster resume (dry run) (unreleased)", "alter cluster", nil, steps{command("cluster resume --dry-run", "holds nothing back")}},
-	{"queue resume (push) (unreleased)", toPause, all(topicWithJob, endpoint, command("queue create @ --no-dead-letters --push {endpoint} --push-grace 2h")), steps{
+	{"cluster resume (dry run) (newer)", "alter cluster", nil, steps{command("cluster resume --dry-run", "holds nothing back")}},
+	{"queue resume (push) (newer)", toPause, all(topicWithJob, endpoint, command("queue create @ --no-dead-letters --push {endpoint} --push-grace 2h")), steps{
 		command("queue resume @", "posted now"),
 	}},
 	{"queue pause, queue resume", toPause, queue, steps{command("queue pause @"), paused(true), command("queue resume @"), paused(false)}},
@@ -126,10 +126,10 @@ var commandRows = []row{
 		command("job reschedule @:0:0 +1h", "delayed"), queueHas(`"delayed":1`), command("job run @:0:0", "ready"), ready("@", 1),
 		command("job cancel @:0:0", "cancelled"), ready("@", 0),
 	}},
-	{"job cancel (running) (unreleased)", toChangeJob, all(queueWithJob, take), steps{
+	{"job cancel (running) (newer)", toChangeJob, all(queueWithJob, take), steps{
 		fails(command("job cancel @:0:0"), "--running"), command("job cancel @:0:0 --running", "cancelled"),
 	}},
-	{"queue create (longest running time) (unreleased)", toCreate, nil, steps{
+	{"queue create (longest running time) (newer)", toCreate, nil, steps{
 		command("queue create @ --max-running-time 10m"), queueHas("fanfold.delivery.max.running.ms"),
 	}},
 	{"job retry, job delete (newer)", toRedrive, deadJob, steps{
@@ -192,7 +192,7 @@ var commandRows = []row{
 		applies("queues: [{name: @, partitions: 1}]"), wholeQueue,
 		applies("queues: [{name: @, max_deliveries: 7}]"), queueHas(config("share.delivery.count.limit", "7")),
 	}},
-	{"apply (exact) (unreleased)", toCreate, nil, steps{
+	{"apply (exact) (newer)", toCreate, nil, steps{
 		applies("queues: [{name: @, max_deliveries: 7}]"), file("queues: [{name: @}]"), command("apply -f {file} --check", "not in the file: max_deliveries: 7"),
 		command("apply -f {file} --exact", "~ max_deliveries: 7 ->"), spread, command("apply -f {file} --exact --check"),
 	}},
@@ -220,11 +220,11 @@ var commandRows = []row{
 	{"apply (quota) (newer)", "alter-configs cluster", nil, steps{
 		applies("quotas: [{user: @, produce: 7MiB}]"), applies("quotas: [{user: @, absent: true}]"),
 	}},
-	{"apply (cluster) (unreleased)", "alter-configs cluster", nil, steps{
+	{"apply (cluster) (newer)", "alter-configs cluster", nil, steps{
 		file("cluster: [{configs: {log.cleaner.backoff.ms: 16001}}]"), command("apply -f {file} --dry-run", "16001"),
 		applies("client_metrics: [{name: @, configs: {interval.ms: 1m}}]"), applies("client_metrics: [{name: @, configs: {interval.ms: 1m}, absent: true}]"),
 	}},
-	{"apply (group) (unreleased)", "alter-configs group @", nil, steps{
+	{"apply (group) (newer)", "alter-configs group @", nil, steps{
 		applies("groups: [{name: @, configs: {fanfold.drain.ms: 1m}}]"), applies("groups: [{name: @, configs: {fanfold.drain.ms: 1m}, absent: true}]"),
 	}},
 	{"export (newer)", "describe,describe-configs cluster; read,describe-configs topic *; describe,describe-configs group *", queue, steps{
@@ -243,7 +243,7 @@ var commandRows = []row{
 		command("bench consume --topic @ -o json", someRecords),
 		command("bench latency --topic @"+shortBench, someRecords),
 	}},
-	{"bench queue (unreleased)", "create,read,write,delete topic fanfold-bench-*; read,delete,alter-configs group fanfold-bench-*", nil, steps{
+	{"bench queue (newer)", "create,read,write,delete topic fanfold-bench-*; read,delete,alter-configs group fanfold-bench-*", nil, steps{
 		command("bench queue -p 1 --groups 2 --fail-percent 10"+shortBench, `"finished": [1-9]`),
 	}},
 	{"bench mixed", "create,read,write,delete topic fanfold-bench-*", nil, steps{command("bench mixed -p 1 --behind-rate 100"+shortBench, someRecords)}},
@@ -253,7 +253,7 @@ var commandRows = []row{
 		command("schedule run @", "@:0:0"), ready("@", 1), command("schedule resume @", "is resumed"), command("schedule reset @", "is unchanged"),
 		command("schedule create @ --topic @ --every 1s --value ticked", "is changed"), stored("@", "ticked"), command("schedule delete @ --yes"), scheduleGone,
 	}},
-	{"schedule take-over (unreleased)", toPublish, scheduled, steps{command("schedule take-over @", "is taken over")}},
+	{"schedule take-over (newer)", toPublish, scheduled, steps{command("schedule take-over @", "is taken over")}},
 	{"schedule list, schedule describe (newer)", "describe topic @", scheduled, steps{
 		command("schedule list", "@ +@ +every 24h +active"), command("schedule describe @", "@:0:0", "!"+job), fails(command("schedule pause @"), "(?i)write"),
 	}},
@@ -280,7 +280,7 @@ var clusterRows = []row{
 	{"backup create, backup verify, cluster resume (newer)", "alter cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}", `Backup \d+`), command("backup verify {folder}", "is whole"), command("cluster resume", "holds nothing back"),
 	}},
-	{"backup keygen, backup create (the role, encrypted) (unreleased)", "read cluster", all(topicWithJob, well, backupFolder), steps{
+	{"backup keygen, backup create (the role, encrypted) (newer)", "read cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup keygen {folder}/key", "(?P<public>age1\\w+)"), command("backup create {folder} --encrypt-to {public}", `Backup \d+`),
 		command("backup verify {folder} --identity {folder}/key", "is whole"),
 		fails(command("cluster resume"), "alter"), fails(command("acl add @ --backup"), "alter"), fails(command("cluster declare-store-lost --yes"), "alter"),
@@ -295,10 +295,10 @@ var clusterRows = []row{
 	{"cluster rebalance", toChangeCluster, lopsided, steps{
 		command("cluster rebalance --execute --wait -o json", `"topic": "@"`), soon(command("cluster rebalance", "No replica has to move")),
 	}},
-	{"cluster protect (unreleased)", toChangeCluster, lopsided, steps{
+	{"cluster protect (newer)", toChangeCluster, lopsided, steps{
 		command("cluster protect @ --execute --wait -o json", `"topic": "@"`), soon(command("cluster protect @", "No replica has to move")),
 	}},
-	{"cluster status with risks (unreleased)", "describe cluster", all(lopsided, command("topic create @.all -r 3 -c min.insync.replicas=3"), well), steps{
+	{"cluster status with risks (newer)", "describe cluster", all(lopsided, command("topic create @.all -r 3 -c min.insync.replicas=3"), well), steps{
 		command("cluster status", `fewer than three replicas: without node`, `min.insync.replicas is too high`),
 	}},
 	{"cluster can-stop (newer)", "describe cluster", all(topicWithJob, well), steps{command("cluster can-stop 2 --wait", "Node 2 can stop")}},

@@ -55,11 +55,11 @@ var hiddenRows = []row{
 	{"redrive (no right to remove dead letters)", toPurge + "; describe-configs group @; read topic dlq.@; read group dlq.@", deadJob, steps{
 		fails(command("queue redrive @ --yes"), "delete group dlq.@"), ready("@", 0), dead(1),
 	}},
-	{"redrive (no right to a former dead-letter topic) (unreleased)", toRedrive + "; read topic dlq.@-new; read,delete group dlq.@-new",
+	{"redrive (no right to a former dead-letter topic) (newer)", toRedrive + "; read topic dlq.@-new; read,delete group dlq.@-new",
 		all(deadJob, command("queue create @ --dead-letters=dlq.@-new"), spread), steps{
 			fails(command("queue redrive @ --from dlq.@ --yes"), "describe-configs topic dlq.@"), ready("@", 0),
 		}},
-	{"dead letters in a hidden queue of AMQP (unreleased)", toRedrive, all(
+	{"dead letters in a hidden queue of AMQP (newer)", toRedrive, all(
 		connected(declare("@-dead", "")),
 		connected(declare("@", "x-dead-letter-exchange= x-dead-letter-routing-key=@-dead"), spread, addJob, get(basicReject)), ready("@-dead", 1),
 	), steps{

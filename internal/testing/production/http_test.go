@@ -81,10 +81,10 @@ var httpRows = []row{
 	{"PUT /v1/queues/{name}", toCreate, nil, steps{
 		queue, wholeQueue, api("PUT /v1/queues/@", `{"max_deliveries":7}`), queueHas(config("share.delivery.count.limit", "7")),
 	}},
-	{"PUT /v1/queues/{name} (dry run) (unreleased)", toCreate, queueWithJob, steps{
+	{"PUT /v1/queues/{name} (dry run) (newer)", toCreate, queueWithJob, steps{
 		api("PUT /v1/queues/@?dry_run=true", `{"ttl":"1ms"}`, `"removes":."jobs":1,`), ready("@", 1),
 	}},
-	{"PUT /v1/queues/{name} (worker) (unreleased)", toWork, queueWithJob, steps{api("PUT /v1/queues/@", "{}"), take}},
+	{"PUT /v1/queues/{name} (worker) (newer)", toWork, queueWithJob, steps{api("PUT /v1/queues/@", "{}"), take}},
 	{"PUT /v1/queues/{name} (from)", toCreateBare, topicWithJob, steps{api("PUT /v1/queues/@", `{"from":"end","dead_letter_topic":""}`, "skips 1 record"), ready("@", 0)}},
 	{"GET /v1/queues", toCount, queueWithJob, steps{api("GET /v1/queues", "", `"group":"@","paused":false,"ready":1,`)}},
 	{"GET /v1/queues/{name}", toDescribe, all(deadJob, addJob), steps{api("GET /v1/queues/@", "", `"ready":1,`, `"dead_letters":1,`)}},
@@ -101,10 +101,10 @@ var httpRows = []row{
 		take, api("POST /v1/queues/@/extend", `{"receipts":["{receipt}"],"visibility":"0s"}`), ready("@", 1),
 		take, api("POST /v1/queues/@/nack", `{"receipts":["{receipt}"],"delay":"1h"}`), queueHas(`"delayed":1`),
 	}},
-	{"POST /v1/queues/{name}/snooze (unreleased)", toWork, queueWithJob, steps{
+	{"POST /v1/queues/{name}/snooze (newer)", toWork, queueWithJob, steps{
 		take, api("POST /v1/queues/@/snooze", `{"receipts":["{receipt}"],"delay":"1h"}`), queueHas(`"snoozed":1`),
 	}},
-	{"POST /v1/jobs/{job}/cancel (running) (unreleased)", toChangeJob, all(queueWithJob, take), steps{
+	{"POST /v1/jobs/{job}/cancel (running) (newer)", toChangeJob, all(queueWithJob, take), steps{
 		api("POST /v1/jobs/@:0:0/cancel?running=true", "", "finished"),
 	}},
 	{"POST /v1/queues/{name}/reject", toWork, queueWithJob, steps{take, reject, dead(1)}},
@@ -137,5 +137,5 @@ var httpRows = []row{
 		api("POST /v1/schedules/@/pause", "", `"state":"paused"`), api("POST /v1/schedules/@/resume", "", `"state":"active"`),
 		api("POST /v1/schedules/@/reset", "", "unchanged"), api("POST /v1/schedules/@/run", ""), ready("@", 2),
 	}},
-	{"POST /v1/schedules/{name}/take-over (unreleased)", toPublish, scheduled, steps{api("POST /v1/schedules/@/take-over", "", `"outcome":"taken over"`)}},
+	{"POST /v1/schedules/{name}/take-over (newer)", toPublish, scheduled, steps{api("POST /v1/schedules/@/take-over", "", `"outcome":"taken over"`)}},
 }

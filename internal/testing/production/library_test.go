@@ -7,11 +7,11 @@ func library(name string, want ...string) step { return command(name+" @", want.
 
 var libraryRows = []row{
 	{"Publish, PublishAsync, PublishBatch", toPublish, queue, steps{library("Publish"), ready("@", 3)}},
-	{"Publish (ignored priority) (unreleased)", toPublish, queue, steps{library("Priority", "ignores Message.Priority"), ready("@", 1)}},
-	{"Receive (RequireQueue) (unreleased)", toWork, topicWithJob, steps{
+	{"Publish (ignored priority) (newer)", toPublish, queue, steps{library("Priority", "ignores Message.Priority"), ready("@", 1)}},
+	{"Receive (RequireQueue) (newer)", toWork, topicWithJob, steps{
 		fails(library("RequireQueue"), "there is no such queue"), asAdmin(command("queue create @")), library("RequireQueue"),
 	}},
-	{"Receive (old jobs of a new group) (unreleased)", toWork, topicWithJob, steps{library("OldJobs", "jobs_at_most=1")}},
+	{"Receive (old jobs of a new group) (newer)", toWork, topicWithJob, steps{library("OldJobs", "jobs_at_most=1")}},
 	{"CreateQueue", toCreate, nil, steps{library("CreateQueue"), wholeQueue, spread, library("CreateQueue")}},
 	{"Depth, Advice", toCount, queueWithJob, steps{library("Depth", "Ready:1 "), library("Advice", `State:\w`)}},
 	{"Subscribe", toWork, queueWithJob, steps{library("Subscribe", job), ready("@", 0)}},
@@ -38,9 +38,9 @@ var libraryRows = []row{
 	}},
 	{"Retry, Delete (newer)", toRedrive, deadJob, steps{library("Retry", "State:ready"), dead(0), killJob, library("Delete"), dead(0)}},
 	{"Retry (edit) (newer)", toEditJob, deadJob, steps{library("Edit", "@:0:1"), dead(0), stored("@", "corrected")}},
-	{"Redrive (unreleased)", toRedrive, deadJob, steps{library("Redrive", "Jobs:1 .*Complete:true"), ready("@", 1), dead(0)}},
-	{"Snooze (unreleased)", toWork, queueWithJob, steps{library("Snooze"), queueHas(`"snoozed":1`)}},
-	{"CancelRunning (unreleased)", toChangeJob, all(queueWithJob, take), steps{library("CancelRunning", "State:finished")}},
+	{"Redrive (newer)", toRedrive, deadJob, steps{library("Redrive", "Jobs:1 .*Complete:true"), ready("@", 1), dead(0)}},
+	{"Snooze (newer)", toWork, queueWithJob, steps{library("Snooze"), queueHas(`"snoozed":1`)}},
+	{"CancelRunning (newer)", toChangeJob, all(queueWithJob, take), steps{library("CancelRunning", "State:finished")}},
 
 	{"(role producer)", "--producer @", queue, steps{balanced(library("Publish")), ready("@", 3)}},
 	{"(role worker)", "--worker @", queueWithJob, steps{balanced(library("Subscribe", job)), ready("@", 0)}},
@@ -51,5 +51,5 @@ var libraryRows = []row{
 	{"Schedules, Create, List, Pause, Resume, Reset (newer)", toPublish, queue, steps{
 		library("Schedules", "State:paused", "LastJob:@:0:0", "1 listed"), ready("@", 1), scheduleGone,
 	}},
-	{"TakeOver (unreleased)", toPublish, queue, steps{library("TakeOver", "Owner:User:user"), scheduleGone}},
+	{"TakeOver (newer)", toPublish, queue, steps{library("TakeOver", "Owner:User:user"), scheduleGone}},
 }

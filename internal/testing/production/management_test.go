@@ -102,7 +102,7 @@ var managementRows = []row{
 		fails(api("PUT /api/policies/%2F/@", strings.Replace(deadLetterPolicy, "@$", "@-later", 1)), "ACCESS_REFUSED"),
 		api("DELETE /api/policies/%2F/@", ""),
 	}},
-	{"PUT policies/*/* (removals of a hidden queue) (unreleased)", "alter cluster", all(amqpQueue, addJob), steps{
+	{"PUT policies/*/* (removals of a hidden queue) (newer)", "alter cluster", all(amqpQueue, addJob), steps{
 		api("PUT /api/policies/%2F/@?dry_run=true", `{"pattern":"^@$","definition":{"max-length":0}}`, `"jobs":1,.*"from":\[\],"unlisted":1`), ready("@", 1),
 	}},
 	{"PUT queues/*/* (under a policy)", toCreateBare, all(connected(declare("@-dead", "")), api("PUT /api/policies/%2F/@", deadLetterPolicy)), steps{
@@ -131,19 +131,19 @@ var managementRows = []row{
 	{"GET nodes, GET channels", "describe cluster", nil, steps{
 		api("GET /api/nodes", "", `"name":"3"`), connected(everywhere(api("GET /api/channels", "", `"number":1`))),
 	}},
-	{"GET nodes/*, GET nodes/*/memory (unreleased)", "describe cluster", nil, steps{
+	{"GET nodes/*, GET nodes/*/memory (newer)", "describe cluster", nil, steps{
 		api("GET /api/nodes/3", "", `"name":"3"`), api("GET /api/nodes/3/memory", ""),
 	}},
-	{"GET connections/*, GET connections/*/channels, GET channels/*, GET vhosts/*/connections, GET vhosts/*/channels (unreleased)",
+	{"GET connections/*, GET connections/*/channels, GET channels/*, GET vhosts/*/connections, GET vhosts/*/channels (newer)",
 		"describe cluster", nil, steps{connected(readOwnConnection)}},
-	{"GET bindings/*/e/*/q/*/*, GET bindings/*/e/*/e/*/* (unreleased)", "describe topic @; describe topic @-x; describe topic @-y", all(boundQueue, connected(bindExchange)), steps{
+	{"GET bindings/*/e/*/q/*/*, GET bindings/*/e/*/e/*/* (newer)", "describe topic @; describe topic @-x; describe topic @-y", all(boundQueue, connected(bindExchange)), steps{
 		soon(api("GET /api/bindings/%2F/e/@-y/e/@-x/~", "", "@-x")),
 		api("GET /api/bindings/%2F/e/@-x/q/@/~", "", "@-x"), api("GET /api/bindings/%2F/e/@-y/e/@-x/~", "", "@-x"),
 	}},
-	{"GET permissions/*/*, GET users/*/permissions, GET vhosts/*/permissions (unreleased)", "", nil, steps{
+	{"GET permissions/*/*, GET users/*/permissions, GET vhosts/*/permissions (newer)", "", nil, steps{
 		fails(api("GET /api/permissions/%2F/@", ""), "ACLs"), fails(api("GET /api/users/@/permissions", ""), "ACLs"), fails(api("GET /api/vhosts/%2F/permissions", ""), "ACLs"),
 	}},
-	{"GET cluster-name, GET vhost-limits/*, GET parameters/*, GET parameters/*/*, GET global-parameters, GET federation-links, GET shovels, GET federation-links/*, GET shovels/* (unreleased)", "", nil, steps{
+	{"GET cluster-name, GET vhost-limits/*, GET parameters/*, GET parameters/*/*, GET global-parameters, GET federation-links, GET shovels, GET federation-links/*, GET shovels/* (newer)", "", nil, steps{
 		api("GET /api/cluster-name", "", "fanfold"), api("GET /api/vhost-limits/%2F", ""), api("GET /api/parameters/shovel", ""),
 		api("GET /api/parameters/shovel/%2F", ""), api("GET /api/global-parameters", ""), api("GET /api/federation-links", ""), api("GET /api/shovels", ""),
 		api("GET /api/federation-links/%2F", ""), api("GET /api/shovels/%2F", ""),

@@ -70,7 +70,9 @@ func TestProduction(t *testing.T) {
 	})
 	t.Run("mirror", func(t *testing.T) { cl.run(t, mirrorRows, clients{}) })
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
-	t.Run("released", func(t *testing.T) { cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go") })
+	t.Run("released", func(t *testing.T) {
+		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go")
+	})
 	t.Run("older", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")
 		cl.runReleased(t, proctest.GatewaysRelease, "main.go")

@@ -61,7 +61,7 @@ var roleRows = []row{
 		sqs("SetQueueAttributes", queueURL+`,"Attributes":{"VisibilityTimeout":"77"}`), soon(sqsAttribute("VisibilityTimeout", `"77"`)),
 	}},
 	{"operator (AMQP)", "--operator @", nil, steps{balanced(amqpQueue, addJob, connected(declarePassive, purgeQueue), ready("@", 0))}},
-	{"operator (dead letters of AMQP) (unreleased)", "--operator @", all(
+	{"operator (dead letters of AMQP) (newer)", "--operator @", all(
 		connected(declare("@-dead", ""), exchange("@-x")), api("POST /api/bindings/%2F/e/@-x/q/@-dead", "{}"),
 		connected(declare("@", "x-dead-letter-exchange=@-x")), spread, publish, publish, publish, publish, ready("@", 4),
 		connected(get(basicReject), get(basicReject), get(basicReject), get(basicReject)), ready("@-dead", 4),

@@ -37,8 +37,8 @@ var tieredRows = []row{
 // tieredClusterRows run alone, as clusterRows do.
 var tieredClusterRows = []row{
 	{"cluster status", toSeeCluster, all(tieredJob, well), steps{command("cluster status", "in tiered storage, no backlog")}},
-	{"cluster declare-store-lost (unreleased)", "alter cluster", all(tieredJob, well), steps{fails(command("cluster declare-store-lost --yes"), "is not lost")}},
-	{"backup repair-store (unreleased)", "read cluster", all(tieredJob, well, backupFolder), steps{
+	{"cluster declare-store-lost (newer)", "alter cluster", all(tieredJob, well), steps{fails(command("cluster declare-store-lost --yes"), "is not lost")}},
+	{"backup repair-store (newer)", "read cluster", all(tieredJob, well, backupFolder), steps{
 		command("backup create {folder}"), fails(command("backup repair-store {folder} --remote-storage-url file://{folder}"), "lacks the mark"),
 	}},
 	{"backup restore", toChangeCluster, all(tieredJob, well, backupFolder), steps{

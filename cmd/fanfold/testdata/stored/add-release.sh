@@ -1,8 +1,15 @@
 #!/usr/bin/env bash
-# Gives a running cluster a schedule, a queue that pushes and a tiered topic: add-release.sh FANFOLD.
+# Gives a running cluster a schedule, a queue that pushes, a tiered topic, a snoozed job and a mirror. It also writes
+# the dump of an outbox table and a key for backups: add-release.sh FANFOLD.
 # make-level-3.sh and make-cluster.sh run it in the folder of their sample.
+# FANFOLD_DATABASE must be the URL of an empty PostgreSQL database, and the port 19595 must be free.
 set -euo pipefail
 fanfold=$1
+source_dir=$(mktemp -d)
+trap 'kill -9 $(jobs -p) 2>/dev/null || true; rm -rf "$source_dir"' EXIT
+
+# await TEXT COMMAND... repeats the command until its output has the text.
+await() { until [[ $("${@:2}" 2>&1) == *"$1"* ]]; do sleep 0.1; done; }
 
 # The schedule goes on while the sample is made, so only its first jobs are listed.
 "$fanfold" topic create ticks --partitions 1 -c retention.ms=-1
@@ -27,3 +34,48 @@ done
 while grep -rq 'tiered [123]' --include='*.log' --exclude-dir=store .; do sleep 0.1; done # each replica removes its own segments
 "$fanfold" topic alter archive -c local.retention.ms=-1
 echo 'local' | "$fanfold" produce archive -q
+
+# The first job is snoozed for the longest possible time, and the second one waits.
+"$fanfold" queue create exports --partitions 1
+printf 'snoozed\nwaiting\n' | "$fanfold" produce exports -q
+api=http://127.0.0.1:19594/v1/queues/exports
+receipt=$(curl -fsS -X POST "$api/take?wait=10s" | jq -r '.messages[0].receipt')
+date -u -d '+8760 hours' +%FT%TZ >snoozed-until.txt
+curl -fsS "$api/snooze" -d "{\"receipts\": [\"$receipt\"], \"delay\": \"8760h\"}"
+
+# A mirror with the offsets of a group. Its source is not part of the sample.
+source=127.0.0.1:19595
+there() { "$fanfold" "$@" --brokers "$source"; }
+"$fanfold" serve --data-dir "$source_dir/data" --listen "$source" --http-listen 127.0.0.1:0 \
+  --set offsets.topic.num.partitions=2 >"$source_dir/out" &
+await 'Ctrl-C stops it' cat "$source_dir/out"
+there topic create invoices --partitions 2 -c retention.ms=-1
+for i in $(seq 20); do echo "customer-$i:invoice $i"; done | there produce invoices -K : -H region=eu -q
+there consume invoices --group accounting -n 5 -q >/dev/null
+"$fanfold" mirror run invoices --from "$source" &
+mirror=$!
+await '"state": "ready"' "$fanfold" mirror status invoices -o json
+format='%t %p %o %T %K %k %S %s %h\n'
+there consume invoices -q -e -f "$format" | sort >mirrored.txt
+until "$fanfold" consume invoices -q -e -f "$format" | sort | cmp -s - mirrored.txt; do sleep 0.1; done
+there group reset-offsets accounting --all-topics --export | sort >offsets-accounting.csv
+kill "$mirror"
+wait "$mirror"
+
+# The relay publishes one row of the outbox. Three more are inserted after it has stopped.
+sql() { psql "$FANFOLD_DATABASE" -qAt -v ON_ERROR_STOP=1 -c "$1"; }
+"$fanfold" queue create shipments --partitions 1 --priorities
+"$fanfold" outbox init
+sql "INSERT INTO fanfold_outbox (topic, id, key, value) VALUES ('shipments', 'job-0', 'a', 'was relayed')"
+"$fanfold" outbox relay &
+relay=$!
+await 'rows: 0' sql "SELECT 'rows: ' || count(*) FROM fanfold_outbox"
+kill "$relay"
+wait "$relay"
+sql "INSERT INTO fanfold_outbox (topic, id, key, value, headers) VALUES ('shipments', 'job-1', 'a', 'text', '{\"region\": \"eu\"}')"
+sql "INSERT INTO fanfold_outbox (topic, id, key_bytes, value_bytes) VALUES ('shipments', 'job-2', 'a', 'bytes')"
+sql "INSERT INTO fanfold_outbox (topic, id, key, value, priority) VALUES ('shipments', 'job-3', 'a', 'urgent', 7)"
+pg_dump "$FANFOLD_DATABASE" --inserts --no-owner --no-privileges >outbox.sql
+sql 'DROP TABLE fanfold_outbox, fanfold_outbox_relay'
+
+"$fanfold" backup keygen sample.key >public-key.txt

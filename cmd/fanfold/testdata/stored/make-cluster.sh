@@ -4,7 +4,7 @@
 #   bash cmd/fanfold/testdata/stored/make-cluster.sh /tmp/old-fanfold cluster-format-1.tar.gz
 #
 # With a third argument it also has the entries of queues and tombstones, both in the metadata's snapshot and in its
-# log. With a fourth it has what add-release.sh makes, and a backup.
+# log. With a fourth it has what add-release.sh makes, and an encrypted backup.
 # It needs free ports: 19592 to 19594, 19692 to 19694, and 19792 to 19794.
 set -euo pipefail
 
@@ -82,9 +82,9 @@ fi
 list "${topics[@]}" | sort >records.txt
 "$fanfold" group reset-offsets billing --all-topics --export | sort >offsets-billing.csv
 "$fanfold" topic describe "${topics[@]}" -o json >topics.json
-if [ -n "${4:-}" ]; then "$fanfold" backup create backups; fi
+if [ -n "${4:-}" ]; then "$fanfold" backup create backups --encrypt-to public-key.txt; fi
 kill "${pids[1]}" "${pids[2]}"
 wait "${pids[1]}" "${pids[2]}" || true
 
-tar -czf "$archive" --owner=0 --group=0 node-* ${4:+store backups} ./*.txt offsets-*.csv topics.json
+tar -czf "$archive" --owner=0 --group=0 node-* ${4:+store backups sample.key outbox.sql} ./*.txt offsets-*.csv topics.json
 du -h "$archive"

@@ -8,7 +8,7 @@
 # jobs, every other one was delayed, and the others are done. With a fourth it also has a job that was
 # taken over HTTP, and with a fifth what SQS, SNS and AMQP store. With a sixth, the last records of a topic are
 # only in the write-ahead log, as after a loss of power. With a seventh it also has what add-release.sh makes, and
-# a backup. It needs the free ports 19592, 19594, 19524 and 19572.
+# an encrypted backup. It needs the free ports 19592, 19594, 19524 and 19572.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
@@ -94,7 +94,7 @@ list "${topics[@]}" | sort >records.txt
 "$fanfold" group reset-offsets billing --all-topics --export | sort >offsets-billing.csv
 "$fanfold" topic describe "${topics[@]}" -o json >topics.json
 for verb in user acl quota; do "$fanfold" "$verb" list >"$verb.txt"; done
-if [ -n "${7:-}" ]; then "$fanfold" backup create backups; fi
+if [ -n "${7:-}" ]; then "$fanfold" backup create backups --encrypt-to public-key.txt; fi
 kill -9 "$broker"
 wait "$broker" || true
 if [ -n "${6:-}" ]; then
@@ -111,5 +111,5 @@ wait "$broker" || true
 rm -rf "${folders[@]}"
 mv before/* .
 
-tar -czf "$archive" --owner=0 --group=0 "${folders[@]}" ${7:+backups} ./*.txt offsets-*.csv topics.json
+tar -czf "$archive" --owner=0 --group=0 "${folders[@]}" ${7:+backups sample.key outbox.sql} ./*.txt offsets-*.csv topics.json
 du -h "$archive"

@@ -6,7 +6,9 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/accesskey"
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/mirror"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/outbox"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -37,6 +39,7 @@ var jsonOutputs = map[string]any{
 	"cluster decommission":        admin.PlanResult{},
 	"cluster init-tls":            nodeCertificates{},
 	"cluster nodes":               []admin.Node{},
+	"cluster protect":             admin.PlanResult{},
 	"cluster reassign":            admin.PlanResult{},
 	"cluster reassign --cancel":   []admin.CancelledMove{},
 	"cluster reassign --watch":    admin.MoveStatus{},
@@ -69,6 +72,10 @@ var jsonOutputs = map[string]any{
 	"job show":                    admin.ShownJob{},
 	"log dump":                    log.Item{},
 	"log verify":                  []verified{},
+	"mirror check":                mirror.Checked{},
+	"mirror promote":              []mirror.Promoted{},
+	"mirror status":               mirror.Status{},
+	"outbox status":               outbox.Status{},
 	"produce":                     records.Summary{},
 	"profile list":                []shownProfile{},
 	"profile show":                shownProfile{},
@@ -90,6 +97,7 @@ var jsonOutputs = map[string]any{
 	"schedule reset":              admin.ShownSchedule{},
 	"schedule resume":             admin.ShownSchedule{},
 	"schedule run":                admin.ShownSchedule{},
+	"schedule take-over":          admin.ShownSchedule{},
 	"topic alter":                 admin.AlteredTopic{},
 	"topic create":                []admin.CreatedTopic{},
 	"topic delete":                []admin.DeletedTopic{},

@@ -137,6 +137,7 @@ var (
 	_                                                                                                                           = (*broker.LocalNode).SetLeases
 	_                                                                                                                           = (*broker.LocalNode).SetRetainer
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Settled
+	_ func(*broker.LocalNode, int32) time.Duration                                                                              = (*broker.LocalNode).Slack
 	_                                                                                                                           = (*broker.LocalNode).Tier
 	_                                                                                                                           = (*broker.LocalNode).TierStatus
 	_                                                                                                                           = (*broker.LocalNode).TierStatusOf
@@ -223,6 +224,7 @@ var (
 	_ *int64                                                                                 = &new(broker.QuorumMember).EndOffset
 	_ *time.Time                                                                             = &new(broker.QuorumMember).Contact
 	_ *time.Time                                                                             = &new(broker.QuorumMember).CaughtUp
+	_ *replication.CatchUp                                                                   = &new(broker.QuorumMember).CatchUp
 	_                                                                                        = (*broker.Replica)(nil)
 	_ func(broker.Replica, int64, func(lowWatermark int64, err error))                       = broker.Replica.DeleteRecords
 	_ func(broker.Replica, int32) (offset int64, epoch int32, err error)                     = broker.Replica.EarliestOffset

@@ -19,6 +19,9 @@ const (
 	_ client.Missed = client.MissedAll
 	_ client.Missed = client.MissedLatest
 	_ client.Missed = client.MissedNone
+	_               = client.NoPush
+	_ client.Start  = client.StartNow
+	_ client.Start  = client.StartOldest
 )
 
 var (
@@ -75,13 +78,18 @@ var (
 	_ *time.Time                                                                                    = &new(client.Envelope).Time
 	_ *string                                                                                       = &new(client.Envelope).Correlation
 	_ *string                                                                                       = &new(client.Envelope).Causation
+	_ *error                                                                                        = &client.ErrCancelled
 	_ *error                                                                                        = &client.ErrJobState
 	_ *error                                                                                        = &client.ErrLost
 	_ *error                                                                                        = &client.ErrNoJob
+	_ *error                                                                                        = &client.ErrNoQueue
 	_ *error                                                                                        = &client.ErrNoSchedule
 	_ *error                                                                                        = &client.ErrQueueFull
+	_ *error                                                                                        = &client.ErrRanTooLong
 	_ *error                                                                                        = &client.ErrUncertain
 	_ func(ctx context.Context, topic string, e client.Envelope, value any) (client.Message, error) = client.Event
+	_                                                                                               = (*client.Execer)(nil)
+	_ func(client.Execer, context.Context, string, ...any) (sql.Result, error)                      = client.Execer.ExecContext
 	_                                                                                               = (*client.Failed)(nil)
 	_                                                                                               = (*map[*client.Message]error)((*client.Failed)(nil))
 	_                                                                                               = (*client.Found)(nil)
@@ -114,14 +122,16 @@ var (
 	_ *string    = &new(client.JobState).LastFailure
 	_            = (*client.Jobs)(nil)
 	_ map[client.Jobs]bool
-	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).Cancel
-	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).Delete
-	_ func(*client.Jobs, context.Context, string, client.Search) (*client.Found, error)     = (*client.Jobs).Find
-	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).Get
-	_ func(*client.Jobs, context.Context, string, time.Time) (*client.Job, error)           = (*client.Jobs).Reschedule
-	_ func(*client.Jobs, context.Context, string, client.RetryOptions) (*client.Job, error) = (*client.Jobs).Retry
-	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                      = (*client.Jobs).RunNow
-	_                                                                                       = (*client.KeyStore)(nil)
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                                     = (*client.Jobs).Cancel
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                                     = (*client.Jobs).CancelRunning
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                                     = (*client.Jobs).Delete
+	_ func(*client.Jobs, context.Context, string, client.Search) (*client.Found, error)                    = (*client.Jobs).Find
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                                     = (*client.Jobs).Get
+	_ func(*client.Jobs, context.Context, string, client.RedriveOptions) (counts client.Redriven, _ error) = (*client.Jobs).Redrive
+	_ func(*client.Jobs, context.Context, string, time.Time) (*client.Job, error)                          = (*client.Jobs).Reschedule
+	_ func(*client.Jobs, context.Context, string, client.RetryOptions) (*client.Job, error)                = (*client.Jobs).Retry
+	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                                     = (*client.Jobs).RunNow
+	_                                                                                                      = (*client.KeyStore)(nil)
 	_ map[client.KeyStore]bool
 	_ *client.Keys                                                                              = &new(client.KeyStore).Keys
 	_ *string                                                                                   = &new(client.KeyStore).Prefix
@@ -160,6 +170,7 @@ var (
 	_ func(*client.Message, string)                                                             = (*client.Message).Reject
 	_ func(*client.Message, time.Duration, string)                                              = (*client.Message).Release
 	_ func(*client.Message, string, string)                                                     = (*client.Message).SetHeader
+	_ func(*client.Message, time.Duration)                                                      = (*client.Message).Snooze
 	_ func(*client.Message, context.Context) error                                              = (*client.Message).Wait
 	_                                                                                           = (*client.Missed)(nil)
 	_                                                                                           = (*string)((*client.Missed)(nil))
@@ -173,39 +184,68 @@ var (
 	_ *int                                                                                      = &new(client.Options).BatchSize
 	_ *time.Duration                                                                            = &new(client.Options).BatchWait
 	_ *time.Duration                                                                            = &new(client.Options).Timeout
-	_ func(int) time.Duration                                                                   = client.QueueBackoff
-	_                                                                                           = (*client.QueueOptions)(nil)
-	_ *string                                                                                   = &new(client.QueueOptions).Group
-	_ *int                                                                                      = &new(client.QueueOptions).Partitions
-	_ *int                                                                                      = &new(client.QueueOptions).Replicas
-	_ *map[string]string                                                                        = &new(client.QueueOptions).Configs
-	_ *string                                                                                   = &new(client.QueueOptions).Rate
-	_ *string                                                                                   = &new(client.QueueOptions).KeyRate
-	_ *int                                                                                      = &new(client.QueueOptions).Concurrency
-	_ *int                                                                                      = &new(client.QueueOptions).KeyConcurrency
-	_ *time.Duration                                                                            = &new(client.QueueOptions).DedupWindow
-	_ *bool                                                                                     = &new(client.QueueOptions).NoDeadLetters
-	_ *string                                                                                   = &new(client.QueueOptions).DeadLetterQueue
-	_ *time.Duration                                                                            = &new(client.QueueOptions).TTL
-	_ *bool                                                                                     = &new(client.QueueOptions).TTLHeaders
-	_ *bool                                                                                     = &new(client.QueueOptions).DropExpired
-	_ *int64                                                                                    = &new(client.QueueOptions).MaxMessages
-	_ *int64                                                                                    = &new(client.QueueOptions).MaxBytes
-	_ *bool                                                                                     = &new(client.QueueOptions).DropOldest
-	_ *bool                                                                                     = &new(client.QueueOptions).Priorities
-	_ *bool                                                                                     = &new(client.QueueOptions).Fair
-	_                                                                                           = (*client.Receiver)(nil)
+	_ *bool                                                                                     = &new(client.Options).RequireQueue
+	_                                                                                           = (*client.Outbox)(nil)
+	_ map[client.Outbox]bool
+	_ *string                                                                    = &new(client.Outbox).Table
+	_ func(*client.Outbox, context.Context, client.Execer, client.Message) error = (*client.Outbox).PublishTx
+	_ func(ctx context.Context, tx client.Execer, m client.Message) error        = client.PublishTx
+	_ func(int) time.Duration                                                    = client.QueueBackoff
+	_                                                                            = (*client.QueueOptions)(nil)
+	_ *string                                                                    = &new(client.QueueOptions).Group
+	_ *int                                                                       = &new(client.QueueOptions).Partitions
+	_ *int                                                                       = &new(client.QueueOptions).Replicas
+	_ *map[string]string                                                         = &new(client.QueueOptions).Configs
+	_ *string                                                                    = &new(client.QueueOptions).Rate
+	_ *string                                                                    = &new(client.QueueOptions).KeyRate
+	_ *int                                                                       = &new(client.QueueOptions).Concurrency
+	_ *int                                                                       = &new(client.QueueOptions).KeyConcurrency
+	_ *time.Duration                                                             = &new(client.QueueOptions).DedupWindow
+	_ *time.Duration                                                             = &new(client.QueueOptions).MaxRunningTime
+	_ *bool                                                                      = &new(client.QueueOptions).NoDeadLetters
+	_ *string                                                                    = &new(client.QueueOptions).DeadLetterQueue
+	_ *time.Duration                                                             = &new(client.QueueOptions).TTL
+	_ *bool                                                                      = &new(client.QueueOptions).TTLHeaders
+	_ *bool                                                                      = &new(client.QueueOptions).DropExpired
+	_ *int64                                                                     = &new(client.QueueOptions).MaxMessages
+	_ *int64                                                                     = &new(client.QueueOptions).MaxBytes
+	_ *bool                                                                      = &new(client.QueueOptions).DropOldest
+	_ *bool                                                                      = &new(client.QueueOptions).Priorities
+	_ *bool                                                                      = &new(client.QueueOptions).Fair
+	_ *time.Duration                                                             = &new(client.QueueOptions).Visibility
+	_ *int                                                                       = &new(client.QueueOptions).MaxDeliveries
+	_ *time.Duration                                                             = &new(client.QueueOptions).Backoff
+	_ *time.Duration                                                             = &new(client.QueueOptions).MaxBackoff
+	_ *bool                                                                      = &new(client.QueueOptions).OrderByKey
+	_ *client.Start                                                              = &new(client.QueueOptions).Start
+	_ *string                                                                    = &new(client.QueueOptions).PushURL
+	_ *string                                                                    = &new(client.QueueOptions).PushSecret
+	_ *time.Duration                                                             = &new(client.QueueOptions).PushTimeout
+	_ *time.Duration                                                             = &new(client.QueueOptions).PushGrace
+	_                                                                            = (*client.Receiver)(nil)
 	_ map[client.Receiver]bool
 	_ func(*client.Receiver, context.Context) error                    = (*client.Receiver).Close
 	_ func(*client.Receiver, context.Context) (*client.Message, error) = (*client.Receiver).Next
-	_ func(err error) error                                            = client.Reject
-	_ func(d time.Duration, err error) error                           = client.RetryAfter
-	_                                                                  = (*client.RetryOptions)(nil)
-	_ *[]byte                                                          = &new(client.RetryOptions).Value
-	_ *[]client.Header                                                 = &new(client.RetryOptions).Headers
-	_ *bool                                                            = &new(client.RetryOptions).Republish
-	_ *string                                                          = &new(client.RetryOptions).From
-	_                                                                  = (*client.SQLStore)(nil)
+	_                                                                  = (*client.RedriveOptions)(nil)
+	_ *string                                                          = &new(client.RedriveOptions).Reason
+	_ *[]byte                                                          = &new(client.RedriveOptions).Key
+	_ *int                                                             = &new(client.RedriveOptions).Most
+	_ *string                                                          = &new(client.RedriveOptions).From
+	_ *bool                                                            = &new(client.RedriveOptions).Republish
+	_                                                                  = (*client.Redriven)(nil)
+	_ map[client.Redriven]bool
+	_ *int                                   = &new(client.Redriven).Jobs
+	_ *int                                   = &new(client.Redriven).Gone
+	_ *int                                   = &new(client.Redriven).Locked
+	_ *bool                                  = &new(client.Redriven).Complete
+	_ func(err error) error                  = client.Reject
+	_ func(d time.Duration, err error) error = client.RetryAfter
+	_                                        = (*client.RetryOptions)(nil)
+	_ *[]byte                                = &new(client.RetryOptions).Value
+	_ *[]client.Header                       = &new(client.RetryOptions).Headers
+	_ *bool                                  = &new(client.RetryOptions).Republish
+	_ *string                                = &new(client.RetryOptions).From
+	_                                        = (*client.SQLStore)(nil)
 	_ map[client.SQLStore]bool
 	_ **sql.DB                                                                           = &new(client.SQLStore).DB
 	_ *string                                                                            = &new(client.SQLStore).Table
@@ -227,6 +267,8 @@ var (
 	_ *client.Schedule                                                                   = &new(client.ScheduleInfo).Schedule
 	_ *string                                                                            = &new(client.ScheduleInfo).State
 	_ *string                                                                            = &new(client.ScheduleInfo).Problem
+	_ *string                                                                            = &new(client.ScheduleInfo).Warning
+	_ *string                                                                            = &new(client.ScheduleInfo).Owner
 	_ *[]time.Time                                                                       = &new(client.ScheduleInfo).Next
 	_ *string                                                                            = &new(client.ScheduleInfo).LastJob
 	_ *time.Time                                                                         = &new(client.ScheduleInfo).LastTick
@@ -243,6 +285,7 @@ var (
 	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Reset
 	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Resume
 	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).RunNow
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).TakeOver
 	_                                                                                         = (*client.Search)(nil)
 	_ *string                                                                                 = &new(client.Search).ID
 	_ *[]byte                                                                                 = &new(client.Search).Key
@@ -250,10 +293,21 @@ var (
 	_ *[]string                                                                               = &new(client.Search).States
 	_ *string                                                                                 = &new(client.Search).After
 	_ *int                                                                                    = &new(client.Search).Most
+	_ func(d time.Duration) error                                                             = client.Snooze
+	_                                                                                         = (*client.Start)(nil)
+	_                                                                                         = (*int)((*client.Start)(nil))
 	_                                                                                         = (*client.Store)(nil)
 	_ func(client.Store, context.Context, string, func(context.Context) error) error          = client.Store.Once
 	_ func(ctx context.Context) *sql.Tx                                                       = client.Tx
 )
+
+type clientExecer struct{}
+
+var _ client.Execer = clientExecer{}
+
+func (clientExecer) ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error) {
+	panic("never called")
+}
 
 type clientKeys struct{}
 

@@ -170,6 +170,8 @@ var (
 	_ *int32                                                   = &new(configs.GroupConfig).ConsumerAssignmentMillis
 	_ *int64                                                   = &new(configs.GroupConfig).DrainMillis
 	_ *configs.ShareGroupConfig                                = &new(configs.GroupConfig).Share
+	_ func(name string) *configs.Definition                    = configs.Ignored
+	_ func(name string) string                                 = configs.IgnoredNote
 	_                                                          = (*configs.Kind)(nil)
 	_                                                          = (*int8)((*configs.Kind)(nil))
 	_ func(*configs.Kind) string                               = (*configs.Kind).String
@@ -333,6 +335,8 @@ var (
 	_ *bool         = &new(configs.ShareGroupConfig).TTLFromPublished
 	_ *bool         = &new(configs.ShareGroupConfig).Paced
 	_ *bool         = &new(configs.ShareGroupConfig).RejectInvalidDelays
+	_ *int64        = &new(configs.ShareGroupConfig).MaxRunningMillis
+	_ *int64        = &new(configs.ShareGroupConfig).PushGraceMillis
 	_               = (*configs.ShareSettings)(nil)
 	_ map[configs.ShareSettings]bool
 	_ *int32                       = &new(configs.ShareSettings).MaxSize
@@ -435,10 +439,11 @@ var (
 	_ *func(value any) error                                  = &new(configs.Validator).Check
 	_                                                         = (*configs.ValueError)(nil)
 	_ map[configs.ValueError]bool
-	_ **configs.Definition             = &new(configs.ValueError).Definition
-	_ *string                          = &new(configs.ValueError).Value
-	_ *error                           = &new(configs.ValueError).Err
-	_ func(*configs.ValueError) string = (*configs.ValueError).Error
-	_ func(*configs.ValueError) string = (*configs.ValueError).ToClients
-	_ func(*configs.ValueError) error  = (*configs.ValueError).Unwrap
+	_ **configs.Definition                                                          = &new(configs.ValueError).Definition
+	_ *string                                                                       = &new(configs.ValueError).Value
+	_ *error                                                                        = &new(configs.ValueError).Err
+	_ func(*configs.ValueError) string                                              = (*configs.ValueError).Error
+	_ func(*configs.ValueError) string                                              = (*configs.ValueError).ToClients
+	_ func(*configs.ValueError) error                                               = (*configs.ValueError).Unwrap
+	_ func(set map[string]string) (kept map[string]string, notes []string, _ error) = configs.WithoutIgnored
 )

@@ -24,16 +24,17 @@ var (
 	_ func(*plan.Move) []int32                                              = (*plan.Move).Added
 	_                                                                       = (*plan.Node)(nil)
 	_ map[plan.Node]bool
-	_ *int32                                   = &new(plan.Node).ID
-	_ *string                                  = &new(plan.Node).Rack
-	_ *bool                                    = &new(plan.Node).Draining
-	_ *bool                                    = &new(plan.Node).Dead
-	_                                          = (*plan.Partition)(nil)
-	_ *string                                  = &new(plan.Partition).Topic
-	_ *int32                                   = &new(plan.Partition).Partition
-	_ *[]int32                                 = &new(plan.Partition).Replicas
-	_ *bool                                    = &new(plan.Partition).Leaderless
-	_ *bool                                    = &new(plan.Partition).Internal
-	_ *int64                                   = &new(plan.Partition).Bytes
-	_ func(l plan.Layout) ([]plan.Move, error) = plan.Rebalance
+	_ *int32                                                    = &new(plan.Node).ID
+	_ *string                                                   = &new(plan.Node).Rack
+	_ *bool                                                     = &new(plan.Node).Draining
+	_ *bool                                                     = &new(plan.Node).Dead
+	_                                                           = (*plan.Partition)(nil)
+	_ *string                                                   = &new(plan.Partition).Topic
+	_ *int32                                                    = &new(plan.Partition).Partition
+	_ *[]int32                                                  = &new(plan.Partition).Replicas
+	_ *bool                                                     = &new(plan.Partition).Leaderless
+	_ *bool                                                     = &new(plan.Partition).Internal
+	_ *int64                                                    = &new(plan.Partition).Bytes
+	_ func(l plan.Layout, topics []string) ([]plan.Move, error) = plan.Protect
+	_ func(l plan.Layout) ([]plan.Move, error)                  = plan.Rebalance
 )

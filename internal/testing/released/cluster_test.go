@@ -9,6 +9,7 @@ import (
 	configs "github.com/fanfold/fanfold/cluster/configs"
 	protocol "github.com/fanfold/fanfold/protocol"
 	iter "iter"
+	netip "net/netip"
 )
 
 const (
@@ -17,17 +18,26 @@ const (
 	_ cluster.ConfigOpKind = cluster.ConfigDelete
 	_ cluster.ConfigOpKind = cluster.ConfigSet
 	_ cluster.ConfigOpKind = cluster.ConfigSubtract
+	_                      = cluster.DefinitionUsersLevel
+	_ cluster.Account      = cluster.DeletedAccount
+	_ cluster.Account      = cluster.ExternalAccount
 	_ cluster.Hold         = cluster.HoldAll
 	_ cluster.Hold         = cluster.HoldPosts
 	_                      = cluster.ManyQueuesLevel
 	_                      = cluster.MaxTopicName
+	_                      = cluster.MirrorPrefix
 	_ cluster.Hold         = cluster.NoHold
 	_                      = cluster.ProducerIDBlockSize
 	_                      = cluster.QueueEntriesLevel
 	_                      = cluster.ReplaceNodeLevel
+	_                      = cluster.RunningJobsLevel
+	_                      = cluster.SchedulePrefix
+	_ cluster.Account      = cluster.StoredAccount
 )
 
 var (
+	_ = (*cluster.Account)(nil)
+	_ = (*byte)((*cluster.Account)(nil))
 	_ = (*cluster.AllocateProducerIDs)(nil)
 	_ map[cluster.AllocateProducerIDs]bool
 	_ *int32                 = &new(cluster.AllocateProducerIDs).Node
@@ -106,6 +116,8 @@ var (
 	_ *string                                                 = &new(cluster.Definition).Value
 	_ *uint64                                                 = &new(cluster.Definition).Version
 	_ *[]cluster.Owner                                        = &new(cluster.Definition).Owners
+	_ *string                                                 = &new(cluster.Definition).ChargedTo
+	_ **cluster.RunAs                                         = &new(cluster.Definition).RunAs
 	_                                                         = (*cluster.DefinitionChange)(nil)
 	_ *string                                                 = &new(cluster.DefinitionChange).Key
 	_ *string                                                 = &new(cluster.DefinitionChange).Value
@@ -113,6 +125,8 @@ var (
 	_ *bool                                                   = &new(cluster.DefinitionChange).Remove
 	_ *bool                                                   = &new(cluster.DefinitionChange).Checked
 	_ *uint64                                                 = &new(cluster.DefinitionChange).Version
+	_ *string                                                 = &new(cluster.DefinitionChange).ChargeTo
+	_ **cluster.RunAs                                         = &new(cluster.DefinitionChange).RunAs
 	_ func(key string) cluster.Owner                          = cluster.DefinitionOwner
 	_                                                         = (*cluster.DeleteACLs)(nil)
 	_                                                         = &new(cluster.DeleteACLs).Rules
@@ -170,6 +184,7 @@ var (
 	_ func(*cluster.Image, string) iter.Seq2[string, cluster.Definition]             = (*cluster.Image).Definitions
 	_ func(*cluster.Image, *cluster.Image) iter.Seq[string]                          = (*cluster.Image).DefinitionsChangedSince
 	_ func(*cluster.Image, cluster.Owner) iter.Seq[string]                           = (*cluster.Image).DefinitionsOf
+	_ func(*cluster.Image) iter.Seq[string]                                          = (*cluster.Image).DefinitionsWithRunAs
 	_ func(*cluster.Image, cluster.TopicID) *cluster.DeletedTopic                    = (*cluster.Image).Deleted
 	_ func(*cluster.Image, string, cluster.TopicID) (_ *cluster.DeletedQueue)        = (*cluster.Image).DeletedQueue
 	_ func(*cluster.Image) iter.Seq[*cluster.DeletedQueue]                           = (*cluster.Image).DeletedQueues
@@ -177,6 +192,7 @@ var (
 	_ func(*cluster.Image) iter.Seq[*cluster.DeletedTopic]                           = (*cluster.Image).DeletedTopics
 	_ func(*cluster.Image, int32) bool                                               = (*cluster.Image).Draining
 	_ func(*cluster.Image) bool                                                      = (*cluster.Image).EverHadUsers
+	_ func(*cluster.Image) bool                                                      = (*cluster.Image).EverRemovedNodes
 	_ func(*cluster.Image) uint16                                                    = (*cluster.Image).FeatureLevel
 	_ func(*cluster.Image, string) map[string]string                                 = (*cluster.Image).GroupConfigs
 	_ func(*cluster.Image, string) *cluster.Unchanged                                = (*cluster.Image).GroupUnchanged
@@ -185,6 +201,8 @@ var (
 	_ func(*cluster.Image, string, uint64) bool                                      = (*cluster.Image).HasUserSince
 	_ func(*cluster.Image) cluster.Hold                                              = (*cluster.Image).Hold
 	_ func(*cluster.Image) uint64                                                    = (*cluster.Image).Index
+	_ func(*cluster.Image, string) bool                                              = (*cluster.Image).IsMirror
+	_ func(*cluster.Image, *cluster.Image) iter.Seq[string]                          = (*cluster.Image).MirrorsChangedSince
 	_ func(*cluster.Image) int64                                                     = (*cluster.Image).NextProducerID
 	_ func(*cluster.Image, int32) *cluster.Node                                      = (*cluster.Image).Node
 	_ func(*cluster.Image) []*cluster.Node                                           = (*cluster.Image).Nodes
@@ -209,6 +227,7 @@ var (
 	_ func(*cluster.Image) string                                                    = (*cluster.Image).ReceiptKey
 	_ func(*cluster.Image, [16]byte) (cluster.RemovedNode, bool)                     = (*cluster.Image).Removed
 	_ func(*cluster.Image, string, []cluster.Node) (_ *cluster.Image, _ error)       = (*cluster.Image).Restored
+	_                                                                                = (*cluster.Image).RunAs
 	_ func(*cluster.Image) []byte                                                    = (*cluster.Image).Snapshot
 	_ func(*cluster.Image, string) *cluster.Topic                                    = (*cluster.Image).Topic
 	_ func(*cluster.Image, cluster.TopicID) *cluster.Topic                           = (*cluster.Image).TopicByID
@@ -235,6 +254,7 @@ var (
 	_ func(*cluster.Machine) *cluster.Image                                                                                                               = (*cluster.Machine).Image
 	_ func(*cluster.Machine, []byte) error                                                                                                                = (*cluster.Machine).Restore
 	_ func(*cluster.Machine) []byte                                                                                                                       = (*cluster.Machine).Snapshot
+	_ func(t *cluster.Topic, isMirror bool) cluster.DefinitionChange                                                                                      = cluster.MirrorChange
 	_ func(i *cluster.Image, node int32, replace bool, ops []cluster.ConfigOp) (*cluster.AlterBrokerConfigs, error)                                       = cluster.NewAlterBrokerConfigs
 	_ func(i *cluster.Image, subscription string, replace bool, ops []cluster.ConfigOp) (*cluster.AlterClientMetrics, error)                              = cluster.NewAlterClientMetrics
 	_ func(i *cluster.Image, group string, replace bool, ops []cluster.ConfigOp) (*cluster.AlterGroupConfigs, error)                                      = cluster.NewAlterGroupConfigs
@@ -357,14 +377,19 @@ var (
 	_ *cluster.Replica = &new(cluster.ReplaceReplica).Replica
 	_                  = (*cluster.Replica)(nil)
 	_ map[cluster.Replica]bool
-	_ *int32                              = &new(cluster.Replica).Node
-	_ *uint64                             = &new(cluster.Replica).Incarnation
-	_ func(*cluster.Replica) string       = (*cluster.Replica).Server
-	_                                     = (*cluster.Result)(nil)
-	_ *error                              = &new(cluster.Result).Err
-	_ **cluster.Topic                     = &new(cluster.Result).Topic
-	_ *cluster.ProducerIDBlock            = &new(cluster.Result).ProducerIDs
-	_ *[]error                            = &new(cluster.Result).Items
+	_ *int32                        = &new(cluster.Replica).Node
+	_ *uint64                       = &new(cluster.Replica).Incarnation
+	_ func(*cluster.Replica) string = (*cluster.Replica).Server
+	_                               = (*cluster.Result)(nil)
+	_ *error                        = &new(cluster.Result).Err
+	_ **cluster.Topic               = &new(cluster.Result).Topic
+	_ *cluster.ProducerIDBlock      = &new(cluster.Result).ProducerIDs
+	_ *[]error                      = &new(cluster.Result).Items
+	_                               = (*cluster.RunAs)(nil)
+	_ map[cluster.RunAs]bool
+	_ *string                             = &new(cluster.RunAs).Principal
+	_ *netip.Addr                         = &new(cluster.RunAs).Host
+	_ *cluster.Account                    = &new(cluster.RunAs).Account
 	_ func(n *cluster.Node) cluster.Owner = cluster.RunOwner
 	_                                     = (*cluster.SetReceiptKey)(nil)
 	_ map[cluster.SetReceiptKey]bool

@@ -56,6 +56,7 @@ var (
 	_ *group.Logs                                = &new(group.Config).Logs
 	_ *func() string                             = &new(group.Config).NewID
 	_ *func() bool                               = &new(group.Config).KeepOffsets
+	_ *func(topic string) bool                   = &new(group.Config).IsMirror
 	_                                            = (*group.Effects)(nil)
 	_ *[]group.Record                            = &new(group.Effects).Records
 	_ *[]group.Answer                            = &new(group.Effects).Answers

@@ -131,6 +131,7 @@ var (
 	_ *int64                                                                                    = &new(stored.OffsetCommitValue).ExpireMillis
 	_ *[16]byte                                                                                 = &new(stored.OffsetCommitValue).TopicID
 	_ *int32                                                                                    = &new(stored.OffsetCommitValue).LogEpoch
+	_ *bool                                                                                     = &new(stored.OffsetCommitValue).Copied
 	_ func(*stored.OffsetCommitValue, []byte) []byte                                            = (*stored.OffsetCommitValue).Append
 	_ func(value []byte) (v stored.ConsumerGroupCurrentMemberAssignmentValue, err error)        = stored.ParseConsumerGroupCurrentMemberAssignmentValue
 	_ func(value []byte) (v stored.ConsumerGroupMemberMetadataValue, err error)                 = stored.ParseConsumerGroupMemberMetadataValue
@@ -230,6 +231,9 @@ var (
 	_ *string                  = &new(stored.ShareStateBatch).Reason
 	_ *string                  = &new(stored.ShareStateBatch).Owner
 	_ *stored.ShareTransaction = &new(stored.ShareStateBatch).Transaction
+	_ *int64                   = &new(stored.ShareStateBatch).RanMillis
+	_ *int8                    = &new(stored.ShareStateBatch).Stop
+	_ *int8                    = &new(stored.ShareStateBatch).Interruptions
 	_                          = (*stored.ShareStateKey)(nil)
 	_ map[stored.ShareStateKey]bool
 	_ *string                                    = &new(stored.ShareStateKey).Group

@@ -57,6 +57,7 @@ var (
 	_ *group.Logs                                = &new(coordinator.Config).Logs
 	_ *func() string                             = &new(coordinator.Config).NewID
 	_ *func() bool                               = &new(coordinator.Config).KeepOffsets
+	_ *func(topic string) bool                   = &new(coordinator.Config).IsMirror
 	_                                            = (*coordinator.Effects)(nil)
 	_ *[]group.Record                            = &new(coordinator.Effects).Records
 	_ *[]group.Answer                            = &new(coordinator.Effects).Answers

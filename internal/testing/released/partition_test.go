@@ -116,6 +116,7 @@ var (
 	_ func(*partition.Partition, int32, int32) (epoch int32, endOffset int64, err error)                     = (*partition.Partition).EpochEndOffset
 	_ func(*partition.Partition)                                                                             = (*partition.Partition).ExpireProducers
 	_ func(*partition.Partition, error)                                                                      = (*partition.Partition).Failed
+	_ func(*partition.Partition, int64, func(lowWatermark int64, err error))                                 = (*partition.Partition).FollowStart
 	_ func(*partition.Partition, int64)                                                                      = (*partition.Partition).ForgetTicks
 	_ func(*partition.Partition, int32, []log.SegmentInfo, func(error))                                      = (*partition.Partition).FreeSegments
 	_ func(*partition.Partition) []log.SegmentInfo                                                           = (*partition.Partition).FreeableSegments
@@ -139,6 +140,7 @@ var (
 	_ func(*partition.Partition) (n int, since time.Time)                                                    = (*partition.Partition).OpenTransactions
 	_ func(*partition.Partition, []byte, int16, int, partition.ProduceSink)                                  = (*partition.Partition).Produce
 	_ func(*partition.Partition, []byte, int16, int, partition.ProduceSink)                                  = (*partition.Partition).ProduceAnySize
+	_ func(*partition.Partition, []byte, int, partition.ProduceSink)                                         = (*partition.Partition).ProduceCopy
 	_ func(*partition.Partition, int32, []byte, int16, int, partition.ProduceSink)                           = (*partition.Partition).ProduceIn
 	_ func(*partition.Partition, int, int, []byte, int16, int, partition.ProduceSink)                        = (*partition.Partition).ProduceWithRoom
 	_ func(*partition.Partition) []partition.ProducerState                                                   = (*partition.Partition).Producers
@@ -150,11 +152,13 @@ var (
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).Retain
 	_ func(*partition.Partition, int64) (kept int64, err error)                                              = (*partition.Partition).RetainFrom
 	_ func(*partition.Partition, []log.SegmentInfo, int64, int64) int64                                      = (*partition.Partition).RetainedBy
+	_ func(*partition.Partition, int64, int64) int64                                                         = (*partition.Partition).RetainedUnder
 	_ func(*partition.Partition) error                                                                       = (*partition.Partition).RollAged
 	_ func(*partition.Partition) []log.SegmentInfo                                                           = (*partition.Partition).SealedSegments
 	_ func(*partition.Partition) bool                                                                        = (*partition.Partition).Serving
 	_ func(*partition.Partition, partition.Config)                                                           = (*partition.Partition).SetConfig
 	_ func(*partition.Partition, int)                                                                        = (*partition.Partition).SetInSync
+	_ func(*partition.Partition, func() bool)                                                                = (*partition.Partition).SetMirror
 	_ func(*partition.Partition, partition.Remote)                                                           = (*partition.Partition).SetRemote
 	_ func(*partition.Partition, int)                                                                        = (*partition.Partition).SetReplicas
 	_ func(*partition.Partition) int64                                                                       = (*partition.Partition).SizeBytes
@@ -203,6 +207,7 @@ var (
 	_ *int64                                                        = &new(partition.State).LogStart
 	_ *int64                                                        = &new(partition.State).HighWatermark
 	_                                                               = &new(partition.State).Manifest
+	_ func(*partition.State, int64, int64) map[int64]int64          = (*partition.State).AbortMarkers
 	_ func(*partition.State, *record.Header) bool                   = (*partition.State).Hides
 	_ func(*partition.State) int64                                  = (*partition.State).LocalStart
 	_                                                               = (*partition.State).OfRun

@@ -21,6 +21,7 @@ const (
 	_                      = record.Magic
 	_                      = record.MarkerBytes
 	_                      = record.MaxBytes
+	_                      = record.MaxGap
 	_ int64                = record.NoHorizon
 	_ record.Codec         = record.None
 	_ record.Codec         = record.Snappy
@@ -32,6 +33,8 @@ const (
 var (
 	_ func(sequence int32, n int32) int32                                 = record.AddSequence
 	_ func(dst []byte, h record.Header) []byte                            = record.AppendEmpty
+	_ func(dst []byte, base int64, offsets int64) []byte                  = record.AppendGap
+	_ func(dst []byte, base int64, offsets int64, timestamp int64) []byte = record.AppendGapMarker
 	_ func(dst []byte, m record.Marker, timestamp int64) []byte           = record.AppendMarker
 	_                                                                     = (*record.Builder)(nil)
 	_ func(*record.Builder, int64, []byte, []byte, []record.RecordHeader) = (*record.Builder).Append
@@ -50,6 +53,7 @@ var (
 	_ *bool                                                                            = &new(record.Check).Compacted
 	_ func(b []byte) error                                                             = record.CheckCRC
 	_ func(b []byte, limits record.Limits, check record.Check) (record.Summary, error) = record.CheckRecords
+	_ func(b []byte)                                                                   = record.ClearProducer
 	_                                                                                  = (*record.Codec)(nil)
 	_                                                                                  = (*int8)((*record.Codec)(nil))
 	_ func(*record.Codec) bool                                                         = (*record.Codec).Known
@@ -142,5 +146,6 @@ var (
 	_                                       = (*int8)((*record.TimestampType)(nil))
 	_ func(*record.TimestampType) string    = (*record.TimestampType).String
 	_ func(b []byte) (record.Header, error) = record.Validate
+	_ func(b []byte) (record.Header, error) = record.ValidateCopy
 	_ func(b []byte) (record.Header, error) = record.Verify
 )

@@ -12,6 +12,7 @@ import (
 
 const (
 	_ = protocol.SizeBytes
+	_ = protocol.TagMirror
 )
 
 var (
@@ -101,6 +102,7 @@ var (
 	_ *int16                                                                              = &new(protocol.ProduceRequest).Acks
 	_ *int32                                                                              = &new(protocol.ProduceRequest).TimeoutMillis
 	_ *[]protocol.ProduceTopic                                                            = &new(protocol.ProduceRequest).Topics
+	_ *bool                                                                               = &new(protocol.ProduceRequest).Mirror
 	_ func(*protocol.ProduceRequest)                                                      = (*protocol.ProduceRequest).Reset
 	_                                                                                     = (*protocol.ProduceResponse)(nil)
 	_ *[]protocol.ProduceResponseTopic                                                    = &new(protocol.ProduceResponse).Topics
@@ -147,6 +149,7 @@ var (
 	_ *int32                                                                                                                                = &new(protocol.ShareFetchResponse).LockMillis
 	_ *[]protocol.ShareFetchTopic                                                                                                           = &new(protocol.ShareFetchResponse).Topics
 	_ *[]protocol.NodeEndpoint                                                                                                              = &new(protocol.ShareFetchResponse).Endpoints
+	_ *int64                                                                                                                                = &new(protocol.ShareFetchResponse).MaxRunningMillis
 	_                                                                                                                                       = (*protocol.ShareFetchTopic)(nil)
 	_ *[16]byte                                                                                                                             = &new(protocol.ShareFetchTopic).ID
 	_ *[]protocol.ShareFetchPartition                                                                                                       = &new(protocol.ShareFetchTopic).Partitions

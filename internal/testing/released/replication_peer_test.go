@@ -22,6 +22,7 @@ const (
 	_ peer.Lane = peer.Catchup
 	_ peer.Kind = peer.CommitNews
 	_ peer.Kind = peer.Contact
+	_ peer.Kind = peer.Demand
 	_ peer.Kind = peer.Discover
 	_ peer.Kind = peer.Doubt
 	_ peer.Kind = peer.Elect
@@ -103,6 +104,7 @@ var (
 	_ func(*peer.Mesh) map[int32]int32                                                  = (*peer.Mesh).Relays
 	_ func(*peer.Mesh, int32, peer.Lane, peer.Frame, func(resp []byte, err error))      = (*peer.Mesh).Request
 	_ func(*peer.Mesh, map[int32]string)                                                = (*peer.Mesh).SetPeers
+	_ func(*peer.Mesh, func(node int32) time.Duration)                                  = (*peer.Mesh).SetSlack
 	_ func(*peer.Mesh, int32) (time.Duration, bool)                                     = (*peer.Mesh).SinceAck
 	_ func(*peer.Mesh)                                                                  = (*peer.Mesh).Start
 	_                                                                                   = (*peer.Message)(nil)

@@ -24,10 +24,16 @@ const (
 )
 
 var (
-	_                                                                                       = (*replication.Captured)(nil)
-	_ *uint64                                                                               = &new(replication.Captured).Term
-	_ *[]byte                                                                               = &new(replication.Captured).State
-	_ **log.Pin                                                                             = &new(replication.Captured).Log
+	_           = (*replication.Captured)(nil)
+	_ *uint64   = &new(replication.Captured).Term
+	_ *[]byte   = &new(replication.Captured).State
+	_ **log.Pin = &new(replication.Captured).Log
+	_           = (*replication.CatchUp)(nil)
+	_ map[replication.CatchUp]bool
+	_ *bool                                                                                 = &new(replication.CatchUp).Measured
+	_ *int64                                                                                = &new(replication.CatchUp).Bytes
+	_ *int64                                                                                = &new(replication.CatchUp).Rate
+	_ *int64                                                                                = &new(replication.CatchUp).Gain
 	_                                                                                       = replication.CheckManifest
 	_                                                                                       = replication.CheckVotes
 	_                                                                                       = (*replication.CopyConfig)(nil)
@@ -77,6 +83,7 @@ var (
 	_ func(*replication.Group) *log.DiskReserve                         = (*replication.Group).Reserve
 	_ func(*replication.Group, replication.FlushPolicy)                 = (*replication.Group).SetFlush
 	_ func(*replication.Group, log.Limits)                              = (*replication.Group).SetLimits
+	_ func(*replication.Group, int)                                     = (*replication.Group).SetMinInSync
 	_ func(*replication.Group, []string)                                = (*replication.Group).SetReplicas
 	_ func(*replication.Group, context.Context, int64) error            = (*replication.Group).Settle
 	_ func(*replication.Group, []string) bool                           = (*replication.Group).SettledAs
@@ -122,6 +129,8 @@ var (
 	_ map[replication.Member]bool
 	_ *int32                                                                                = &new(replication.Member).Node
 	_ *[16]byte                                                                             = &new(replication.Member).Directory
+	_ *string                                                                               = &new(replication.Member).Rack
+	_ *bool                                                                                 = &new(replication.Member).Draining
 	_                                                                                       = (*replication.MetadataConfig)(nil)
 	_                                                                                       = &new(replication.MetadataConfig).FS
 	_ *string                                                                               = &new(replication.MetadataConfig).Dir
@@ -213,6 +222,7 @@ var (
 	_ func(*replication.Node, bool)                                                                 = (*replication.Node).SetOpening
 	_ func(*replication.Node, []int32)                                                              = (*replication.Node).SetPeers
 	_ func(*replication.Node, int32) time.Duration                                                  = (*replication.Node).Silence
+	_ func(*replication.Node, int32) time.Duration                                                  = (*replication.Node).Slack
 	_ func(*replication.Node) *replication.VoteFile                                                 = (*replication.Node).Votes
 	_                                                                                               = (*replication.NodeConfig)(nil)
 	_ *int32                                                                                        = &new(replication.NodeConfig).NodeID
@@ -261,6 +271,7 @@ var (
 	_ *int64                                                         = &new(replication.Replica).Offset
 	_ *time.Time                                                     = &new(replication.Replica).Answered
 	_ *time.Time                                                     = &new(replication.Replica).CaughtUp
+	_ *replication.CatchUp                                           = &new(replication.Replica).CatchUp
 	_                                                                = (*replication.RestoredReplica)(nil)
 	_ *string                                                        = &new(replication.RestoredReplica).Dir
 	_ *[]string                                                      = &new(replication.RestoredReplica).Servers

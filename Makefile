@@ -7,7 +7,7 @@ help: ## list the targets
 build: ## the binary, as bin/fanfold
 	CGO_ENABLED=0 go build -trimpath -o bin/fanfold ./cmd/fanfold
 
-dist: ## archives, Debian packages, an image, the libraries and checksums in dist/; VERSION=1.2.3, or from git
+dist: ## archives, Debian packages, an image, the libraries and checksums in dist/; VERSION=1.2.3 overrides the source's version
 	rm -rf dist
 	go run -C deploy/dist . -version '$(VERSION)'
 

@@ -82,7 +82,7 @@ func readPrinted(t *testing.T, file string) (all []printed) {
 
 // ofFanfold finds the program's verb and arguments in what is printed, also behind
 // another program: docker run, kubectl exec.
-var ofFanfold = regexp.MustCompile(`(?:^|[\s/(])(?:fanfold|go run \./cmd/fanfold|fanfold:local)\s+([a-z][a-z-]*(?:\s[^|#<>;&)]*)?)(?:$|[|#<>;&)])`)
+var ofFanfold = regexp.MustCompile(`(?:^|[\s/(])(?:fanfold|go run \./cmd/fanfold|fanfold:local|fanfold:\d[\d.]*)\s+([a-z][a-z-]*(?:\s[^|#<>;&)]*)?)(?:$|[|#<>;&)])`)
 
 // argumentsOf are the arguments that a printed command gives to fanfold, for each time that it
 // does.

@@ -2,5 +2,7 @@ apiVersion: v2
 name: fanfold
 description: A message broker for background jobs and event streams, as one node or a cluster
 type: application
-version: 0.1.0
+# The version numbers are copies of the one in internal/version.
+version: 0.6.0
+appVersion: "0.6.0"
 kubeVersion: ">=1.27.0-0"

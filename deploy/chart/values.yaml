@@ -7,7 +7,7 @@ fullnameOverride: ""
 # The image must be of the same release as this chart, because the hooks run in it.
 image:
   repository: fanfold
-  tag: local
+  tag: "" # empty: the chart's appVersion
   pullPolicy: IfNotPresent
   pullSecrets: [] # [{name: registry}]
 

@@ -14,7 +14,7 @@ import (
 // A library is a folder of sdk. Its language's own tools package it, in a copy that has the release's version.
 type library struct {
 	folder   string
-	manifest string   // the file with the version "0.0.0"
+	manifest string   // the file with the version number of the source
 	sources  []string // the other files and folders
 	version  string
 	commands [][]string
@@ -35,7 +35,7 @@ func (r *release) libraries() []library {
 
 func (r *release) packageLibrary(ctx context.Context, l library) error {
 	dir := filepath.Join(r.work, l.folder)
-	if err := l.copySources(r.root, dir); err != nil {
+	if err := l.copySources(r.root, r.number, dir); err != nil {
 		return err
 	}
 	for _, command := range l.commands {
@@ -57,12 +57,17 @@ func (r *release) packageLibrary(ctx context.Context, l library) error {
 	})
 }
 
-func (l library) copySources(root, to string) error {
+// copySources copies the library, and replaces the source's version number in its manifest.
+func (l library) copySources(root, number, to string) error {
 	files, err := readTrees(filepath.Join(root, "sdk", l.folder), append([]string{l.manifest}, l.sources...)...)
 	if err != nil {
 		return err
 	}
-	files[0].content = bytes.Replace(files[0].content, []byte(`"0.0.0"`), fmt.Appendf(nil, "%q", l.version), 1)
+	quoted := fmt.Appendf(nil, "%q", number)
+	if !bytes.Contains(files[0].content, quoted) {
+		return fmt.Errorf("%s does not have the version %s: see %s", l.manifest, number, numberFile)
+	}
+	files[0].content = bytes.Replace(files[0].content, quoted, fmt.Appendf(nil, "%q", l.version), 1)
 	for _, f := range files {
 		path := filepath.Join(to, f.name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {

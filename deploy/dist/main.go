@@ -35,7 +35,7 @@ const (
 func main() {
 	root := flag.String("root", "../..", "the `folder` of Fanfold's source")
 	out := flag.String("out", "../../dist", "the `folder` for the files")
-	version := flag.String("version", "", "the version, such as 1.2.3 (default: from git)")
+	version := flag.String("version", "", "the version, such as 1.2.3 (default: the tag of the commit, or the number in the source)")
 	platforms := flag.String("platforms", allPlatforms, "a `list` of OS/ARCH")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -82,8 +82,12 @@ func run(ctx context.Context, root, out, version, platformList string) error {
 	if err != nil {
 		return err
 	}
+	number, err := readNumber(root)
+	if err != nil {
+		return err
+	}
 	r := &release{root: root, out: out, programs: map[platform]*program{}, sums: map[string][sha256.Size]byte{}}
-	if r.stamp, err = newStamp(version, readCheckout(ctx, root), os.Getenv("SOURCE_DATE_EPOCH")); err != nil {
+	if r.stamp, err = newStamp(version, number, readCheckout(ctx, root), os.Getenv("SOURCE_DATE_EPOCH")); err != nil {
 		return err
 	}
 	for _, warning := range r.warnings() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +13,24 @@ import (
 	"golang.org/x/mod/module"
 	"golang.org/x/mod/semver"
 )
+
+// numberFile holds the version number of the source. This module cannot import it, because -root names the source.
+const numberFile = "internal/version/version.go"
+
+var numberDeclaration = regexp.MustCompile(`(?m)^const Number = "(.+)"`)
+
+// readNumber returns the version number of the source in root, such as 1.2.3.
+func readNumber(root string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(root, numberFile))
+	if err != nil {
+		return "", fmt.Errorf("read the version number: %w", err)
+	}
+	match := numberDeclaration.FindSubmatch(text)
+	if match == nil {
+		return "", fmt.Errorf("read the version number: %s does not declare Number", numberFile)
+	}
+	return string(match[1]), nil
+}
 
 // A checkout is what git knows about the source. It is zero for source without git.
 type checkout struct {
@@ -57,14 +76,15 @@ func readCheckout(ctx context.Context, root string) checkout {
 // isVersion reports whether v is "v" and a semantic version with all three numbers.
 func isVersion(v string) bool { return semver.IsValid(v) && semver.Canonical(v)+semver.Build(v) == v }
 
-// version returns the version that the go command gives this checkout: its tag, or else a
-// pseudo-version, which sorts between the last release and the next one.
-func (c checkout) version() string {
-	v := c.tag
+// version returns the default version of a checkout whose source has the given number. That is usually the number
+// itself, but a tag on the commit takes precedence. If the history shows that the number has already been
+// released, a later commit gets Go's pseudo-version, which sorts between that release and the next one.
+func (c checkout) version(number string) string {
+	v := "v" + number
 	switch {
-	case c.commit == "":
-		return "v0.0.0-devel"
-	case !c.tagged:
+	case c.tagged:
+		v = c.tag
+	case c.tag != "" && semver.Compare(c.tag, v) >= 0:
 		v = module.PseudoVersion(semver.Major(c.tag), c.tag, c.committed, c.commit[:12])
 	}
 	if c.modified {
@@ -76,17 +96,18 @@ func (c checkout) version() string {
 // A stamp is what the files of a release say about their origin.
 type stamp struct {
 	checkout checkout
+	number   string    // the version number in the source
 	version  string    // without "v"
 	time     time.Time // of every file
 }
 
 // newStamp takes the version that was asked for and the value of SOURCE_DATE_EPOCH. If they are
-// empty, it takes those of the checkout.
-func newStamp(version string, c checkout, epoch string) (stamp, error) {
+// empty, it takes those of the checkout, whose source has the given number.
+func newStamp(version, number string, c checkout, epoch string) (stamp, error) {
 	if version == "" {
-		version = c.version()
+		version = c.version(number)
 	}
-	s := stamp{checkout: c, version: strings.TrimPrefix(version, "v"), time: c.committed}
+	s := stamp{checkout: c, number: number, version: strings.TrimPrefix(version, "v"), time: c.committed}
 	if !isVersion("v" + s.version) {
 		return stamp{}, fmt.Errorf("the version %q is not a semantic version: use one like 1.2.3 or 1.2.3-rc.1", version)
 	}
@@ -112,8 +133,11 @@ func (s stamp) warnings() (all []string) {
 	if c.tagged && semver.Compare(c.tag, "v"+s.version) != 0 {
 		all = append(all, fmt.Sprintf("the version is %s, but the commit has the tag %s", s.version, c.tag))
 	}
-	if c.tag == "" && strings.HasPrefix(s.version, "0.0.0-") {
-		all = append(all, fmt.Sprintf("no version tag was found, so %s counts as older than every release: set VERSION, or fetch the history with its tags", s.version))
+	if c.tagged && !strings.HasPrefix(c.tag+"-", "v"+s.number+"-") {
+		all = append(all, fmt.Sprintf("the commit has the tag %s, but %s and the Helm chart have the version %s", c.tag, numberFile, s.number))
+	}
+	if c.commit != "" && !c.tagged && s.version == s.number {
+		all = append(all, fmt.Sprintf("the commit has no version tag, so other commits may also be built as %s: to tell them apart, set VERSION=%[1]s+%.12[2]s", s.version, c.commit))
 	}
 	return all
 }

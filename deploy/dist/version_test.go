@@ -10,6 +10,15 @@ import (
 	"time"
 )
 
+// number stands for the version number in the source.
+const number = "1.2.3"
+
+func TestReadNumber(t *testing.T) {
+	if got, err := readNumber(source); err != nil || !isVersion("v"+got) {
+		t.Errorf("the source has the version %q; error: %v", got, err)
+	}
+}
+
 func TestStamp(t *testing.T) {
 	const commit = "0123456789abcdef0123456789abcdef01234567"
 	at := time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
@@ -24,25 +33,28 @@ func TestStamp(t *testing.T) {
 		{"", checkout{commit, at, false, "v1.2.3", true}, "1.2.3", "1.2.3", "1.2.3"},
 		{"", checkout{commit, at, true, "v1.2.3", true}, "1.2.3+dirty", "1.2.3+dirty", "1.2.3_dirty"},
 		{"", checkout{commit, at, false, "v1.2.3", false}, "1.2.4-0.20260304050607-0123456789ab", "1.2.4~0.20260304050607.0123456789ab", "1.2.4-0.20260304050607-0123456789ab"},
-		{"", checkout{commit, at, false, "", false}, "0.0.0-20260304050607-0123456789ab", "0.0.0~20260304050607.0123456789ab", "0.0.0-20260304050607-0123456789ab"},
-		{"", checkout{}, "0.0.0-devel", "0.0.0~devel", "0.0.0-devel"},
+		{"", checkout{commit, at, false, "v1.1.0", false}, "1.2.3", "1.2.3", "1.2.3"},
+		{"", checkout{commit, at, false, "v1.2.3-rc.1", true}, "1.2.3-rc.1", "1.2.3~rc.1", "1.2.3-rc.1"},
+		{"", checkout{commit, at, false, "", false}, "1.2.3", "1.2.3", "1.2.3"},
+		{"", checkout{commit, at, true, "", false}, "1.2.3+dirty", "1.2.3+dirty", "1.2.3_dirty"},
+		{"", checkout{}, "1.2.3", "1.2.3", "1.2.3"},
 	} {
-		s, err := newStamp(c.asked, c.checkout, "")
+		s, err := newStamp(c.asked, number, c.checkout, "")
 		if err != nil || s.version != c.version || s.debianVersion() != c.debian || s.imageTag() != c.image {
 			t.Errorf("%+v: got %s, %s, %s, %v", c, s.version, s.debianVersion(), s.imageTag(), err)
 		}
 	}
 	for _, version := range []string{"1.2", "latest", "1.2.3 -X a=b", "../1.2.3", "v"} {
-		if _, err := newStamp(version, checkout{}, ""); err == nil {
+		if _, err := newStamp(version, number, checkout{}, ""); err == nil {
 			t.Errorf("the version %q is accepted", version)
 		}
 	}
 	for epoch, year := range map[string]int{"": 2026, "1000000000": 2001, "0": 1980} {
-		if s, err := newStamp("", checkout{commit: commit, committed: at}, epoch); err != nil || s.time.Year() != year {
+		if s, err := newStamp("", number, checkout{commit: commit, committed: at}, epoch); err != nil || s.time.Year() != year {
 			t.Errorf("SOURCE_DATE_EPOCH=%s: %v, %v", epoch, s.time, err)
 		}
 	}
-	if _, err := newStamp("", checkout{}, "today"); err == nil {
+	if _, err := newStamp("", number, checkout{}, "today"); err == nil {
 		t.Error("SOURCE_DATE_EPOCH=today is accepted")
 	}
 }
@@ -59,9 +71,12 @@ func TestWarnings(t *testing.T) {
 		{"", checkout{commit: commit, tag: "v1.2.3", tagged: true, modified: true}, ""},
 		{"1.2.3", checkout{commit: commit, modified: true}, "uncommitted changes"},
 		{"1.2.4", checkout{commit: commit, tag: "v1.2.3", tagged: true}, "has the tag v1.2.3"},
-		{"", checkout{commit: commit}, "no version tag"},
+		{"", checkout{commit: commit}, "set VERSION=1.2.3+0123456789ab"},
+		{"1.2.3+0123456789ab", checkout{commit: commit}, ""},
+		{"", checkout{commit: commit, tag: "v1.2.3-rc.1", tagged: true}, ""},
+		{"", checkout{commit: commit, tag: "v1.3.0", tagged: true}, "the Helm chart have the version 1.2.3"},
 	} {
-		s, err := newStamp(c.asked, c.checkout, "")
+		s, err := newStamp(c.asked, number, c.checkout, "")
 		if got := strings.Join(s.warnings(), "; "); err != nil || !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: got %q, %v", c, got, err)
 		}
@@ -78,14 +93,14 @@ func TestReadCheckout(t *testing.T) {
 	}
 	want := func(dir, pattern string) {
 		t.Helper()
-		if v := readCheckout(t.Context(), dir).version(); !regexp.MustCompile("^" + pattern + "$").MatchString(v) {
+		if v := readCheckout(t.Context(), dir).version("1.2.0"); !regexp.MustCompile("^" + pattern + "$").MatchString(v) {
 			t.Errorf("the version is %s, want %s", v, pattern)
 		}
 	}
-	want(dir, `v0\.0\.0-devel`)
+	want(dir, `v1\.2\.0`)
 	git("init")
 	git("commit", "--allow-empty", "-m", "first")
-	want(dir, `v0\.0\.0-\d{14}-\w{12}`)
+	want(dir, `v1\.2\.0`)
 	git("tag", "-a", "-m", "a release", "v1.2.3")
 	want(dir, `v1\.2\.3`)
 	git("commit", "--allow-empty", "-m", "second")
@@ -93,7 +108,7 @@ func TestReadCheckout(t *testing.T) {
 	want(dir, `v1\.2\.4-0\.\d{14}-\w{12}`)
 	writeFile(t, filepath.Join(dir, "unpacked", "go.mod"), "")
 	want(dir, `v1\.2\.4-0\.\d{14}-\w{12}\+dirty`)
-	want(filepath.Join(dir, "unpacked"), `v0\.0\.0-devel`)
+	want(filepath.Join(dir, "unpacked"), `v1\.2\.0`)
 
 	for _, tree := range documentTrees {
 		writeFile(t, filepath.Join(dir, tree, "tracked"), "")

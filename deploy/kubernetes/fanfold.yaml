@@ -132,7 +132,7 @@ spec:
             - --log-format=json
             - "--set=default.replication.factor=3"
             - "--set=min.insync.replicas=2"
-          image: fanfold:local
+          image: fanfold:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -18,7 +18,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: recover
-      image: fanfold:local
+      image: fanfold:0.6.0
       imagePullPolicy: IfNotPresent
       args: [cluster, recover, --metadata, --data-dir=/data]
       securityContext:

@@ -18,7 +18,7 @@ securityContext:
 {{- end }}
 
 {{- define "fanfold.image" -}}
-image: {{ .Values.image.repository }}:{{ .Values.image.tag }}
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

@@ -4,7 +4,7 @@
 {{- with .Values.backup }}
 {{- if .schedule }}
 {{- $target := .url | default "/backup/fanfold" | quote }}
-{{- $container := include "fanfold.jobContainer" (dict "Values" $.Values "envFrom" .envFrom) }}
+{{- $container := include "fanfold.jobContainer" (dict "Values" $.Values "Chart" $.Chart "envFrom" .envFrom) }}
 {{- if .existingClaim }}
 {{- $container = print $container "\n  - {name: backup, mountPath: /backup}" }}
 {{- end }}

@@ -125,6 +125,26 @@ func TestValuesReachThePods(t *testing.T) {
 	contains(t, render(t, example("operators")), `up{job="fanfold",namespace="shop"} == 0`)
 }
 
+func TestImageHasTheVersionOfTheChart(t *testing.T) {
+	var chart struct{ Version, AppVersion string }
+	must(t, yaml.Unmarshal([]byte(succeed(t, "helm", "show", "chart", chartDir)), &chart))
+	if chart.AppVersion != chart.Version {
+		t.Errorf("the chart has the version %q and the appVersion %q", chart.Version, chart.AppVersion)
+	}
+	image := regexp.MustCompile(`(?m)^[ -]+image: (.*)$`)
+	for tag, want := range map[string]string{"": "fanfold:" + chart.Version, "local": "fanfold:local"} {
+		images := image.FindAllStringSubmatch(render(t, example("production"), "--set=image.repository=fanfold,image.tag="+tag), -1)
+		if len(images) == 0 {
+			t.Fatal("no container has an image")
+		}
+		for _, got := range images {
+			if got[1] != want {
+				t.Errorf("with image.tag=%s, a container has the image %s, want %s", tag, got[1], want)
+			}
+		}
+	}
+}
+
 func TestOpenShiftChoosesTheUser(t *testing.T) {
 	fixed := regexp.MustCompile(`runAsUser|runAsGroup|fsGroup\b`)
 	if !fixed.MatchString(render(t, example("production"))) {

@@ -37,7 +37,7 @@ var layers = [][]string{
 	{"protocol", "internal/gateway/amqp/frame", "internal/files", "internal/objectstore", "internal/queue/queuewire"},
 	{"internal/queue/setting"},
 	{"internal/groupcall", "internal/silence", "internal/stack", "internal/stall", "internal/text", "internal/vfs", "internal/wire"},
-	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/onlooker", "internal/risk", "internal/sorted", "internal/tree", "internal/wait"},
+	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/onlooker", "internal/risk", "internal/sorted", "internal/tree", "internal/version", "internal/wait"},
 	{"internal/stress"},
 }
 

@@ -24,8 +24,8 @@ race_packages=(./internal/node ./log ./partition ./replication/... ./broker ./in
 # see that the simulation finds it, repeat a part of TestSimulation, or copy large logs. Only the long form repeats them.
 exhaustive_tests='^Test(EveryCallFails|EveryCallOfACompactionFails|DamageOfACompactedLog|TruncatedFiles|FlippedBits|Planted.*|ResizedClusters|LibraryOnRunningNodes)$'
 
-# Trees that parse what a client can send before its login. Their fuzz targets run each time;
-# those of the others in the long form, and with their stored inputs in `go test`.
+# Trees that parse what a client can send before it authenticates. The short form of the fuzz step has only their
+# targets. The seed corpora of all targets run in `go test`.
 exposed_trees=(./broker ./protocol ./internal/gateway ./internal/auth/jwt ./internal/auth/scram)
 
 # Packages whose fuzz targets run a server or a log for each input. They get a tenth of the inputs.
@@ -121,23 +121,38 @@ lint_new_go() {
   analyze --build-tags golangci-lint run --config "$PWD/.golangci.yml" --new-from-rev "$lint_since"
 }
 
-step_test() {
-  go_test quick ./...
-}
-
-# step_processes runs the packages that have more than the quick tier: their tests import longtest, or
-# have the tag processes. The clusters of cmd/fanfold run before the other packages.
-step_processes() {
-  local sized others
-  sized=$(packages '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' | awk '/testing\/longtest/ { print $1 }')
-  others=$({ echo "$sized" && tagged processes; } | sort -u | grep -vx ./cmd/fanfold)
+# install_servers provides the servers that some tests of the ci tier start.
+install_servers() {
   check install_seaweedfs
   check install_postgres
   PATH=$PATH:$cache/seaweedfs/bin:$cache/postgres/bin
-  go_test "$(by_form ci long)" -tags processes ./cmd/fanfold
-  # shellcheck disable=SC2086 # one word for each package
-  go_test "$(by_form ci long)" -tags processes -p "$(by_form "$cores" 1)" $others
-  if [ -n "$long" ]; then go_test long -tags synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest; fi
+}
+
+# step_test runs the README's command, `go test ./...`. The ci tier includes all that the quick tier does, so each
+# test runs only once. The long form runs the quick tier too, whose random tests are smaller.
+step_test() {
+  install_servers
+  if [ -z "$long" ]; then
+    go_test ci ./...
+    return
+  fi
+  go_test quick ./...
+  go_test long -p 1 ./...
+  go_test long -tags synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest
+}
+
+# process_tests PACKAGE prints a pattern for the tests in the package's files with the tag processes.
+process_tests() {
+  grep -lE '^//go:build.*processes' "$1"/*_test.go | xargs sed -nE 's/^func ((Test|Fuzz|Example)[A-Za-z0-9_]*)\(.*/\1/p' | paste -s -d '|'
+}
+
+# step_processes runs the tests that step_test leaves out: those with the tag processes. It runs one package at a time.
+step_processes() {
+  local package
+  install_servers
+  for package in $(tagged processes); do
+    go_test "$(by_form ci long)" -tags processes -run "^($(process_tests "$package"))\$" "$package"
+  done
 }
 
 # step_stress runs all tests with the delays of internal/stress. The tags are in GOFLAGS, so that the
@@ -158,7 +173,7 @@ with_race() {
   export CGO_ENABLED=1
 }
 
-# step_race_simulation is apart from step_race, because a busy machine does not disturb virtual time.
+# step_race_simulation runs simulated clusters under the race detector. It is part of the long form.
 step_race_simulation() {
   with_race
   go_test ci -race -cpu 1 -tags synctests -timeout 60m -skip "$(by_form "$exhaustive_tests" '')" ./internal/testing/simtest
@@ -237,7 +252,7 @@ fuzz_result() {
   return 1
 }
 
-# step_cross checks the types of everything on the other platforms, as step_processes does too. Its long
+# step_cross checks the types of everything on the other platforms, as step_test does too. Its long
 # form also vets everything there. The long form of step_deploy builds the program there.
 step_cross() {
   go_test ci -tags processes -run '^TestOtherPlatforms$' ./internal/testing/lint

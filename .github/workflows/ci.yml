@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [build, modules, lint, test, processes, race-simulation, race, fuzz, bench, interop, libraries, deploy]
+        step: [build, modules, lint, test, processes, race, interop, libraries, deploy]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}

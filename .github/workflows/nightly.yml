@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [processes, cross, bench, interop, race-simulation, race, fuzz, deploy, stress]
+        step: [test, processes, cross, bench, interop, race-simulation, race, fuzz, deploy, stress]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}

@@ -39,9 +39,9 @@ jobs:
             ~/.cache/fanfold*
           key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**', 'sdk/*/package*.json', 'sdk/*/requirements*') }}
       - uses: mamba-org/setup-micromamba@v2
-        if: inputs.step == 'processes' || inputs.step == 'deploy' || inputs.step == 'interop'
+        if: inputs.step == 'test' || inputs.step == 'processes' || inputs.step == 'deploy' || inputs.step == 'interop'
       - run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer # for the tests of the outbox
-        if: inputs.step == 'processes' || inputs.step == 'libraries'
+        if: inputs.step == 'test' || inputs.step == 'processes' || inputs.step == 'libraries'
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 # the chart's pods run in user namespaces
         if: inputs.long && inputs.step == 'deploy'
       - run: bash .ci/run ${LONG:+long} "$STEP"

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/protocol"
@@ -19,9 +20,8 @@ import (
 // Either all changes are made or none. So an error is for the whole request, in every
 // version.
 //
-// The cluster's feature level sets the level of each feature. It rises by itself and never
-// falls (docs/operation/upgrades.md). So a request succeeds if it asks for the current level. Any
-// other gets an error that says why.
+// Kafka's features have fixed levels here, so a request for one of them succeeds only if it asks for the current
+// level. A request that names only featurelevel.Feature finalizes an upgrade (docs/operation/upgrades.md).
 
 // Kinds of change.
 const (
@@ -39,12 +39,9 @@ func (c *conn) updateFeatures(ctx context.Context, req *kmsg.UpdateFeaturesReque
 		return resp
 	}
 	req.FeatureUpdates = firstOf(req.FeatureUpdates, func(u *kmsg.UpdateFeaturesRequestFeatureUpdate) string { return u.Feature })
-	levels := c.srv.features()
-	for i := range req.FeatureUpdates {
-		if err := featureError(levels, &req.FeatureUpdates[i], req.Version); err != nil {
-			fillError(&resp.ErrorCode, &resp.ErrorMessage, err)
-			return resp
-		}
+	if err := c.srv.applyFeatureUpdates(ctx, req); err != nil {
+		fillError(&resp.ErrorCode, &resp.ErrorMessage, err)
+		return resp
 	}
 	for i := range req.FeatureUpdates {
 		out := kmsg.NewUpdateFeaturesResponseResult()
@@ -52,6 +49,28 @@ func (c *conn) updateFeatures(ctx context.Context, req *kmsg.UpdateFeaturesReque
 		resp.Results = append(resp.Results, out) // version 2 does not write this
 	}
 	return resp
+}
+
+// applyFeatureUpdates finalizes an upgrade, or checks that Kafka's features have the requested levels.
+func (s *Server) applyFeatureUpdates(ctx context.Context, req *kmsg.UpdateFeaturesRequest) error {
+	if level, ok := finalizes(req); ok {
+		return s.node.Finalize(ctx, level, req.ValidateOnly)
+	}
+	levels := s.features()
+	for i := range req.FeatureUpdates {
+		if err := featureError(levels, &req.FeatureUpdates[i], req.Version); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finalizes returns the feature level that a request asks for, if it is a request to finalize an upgrade.
+func finalizes(req *kmsg.UpdateFeaturesRequest) (level uint16, ok bool) {
+	if len(req.FeatureUpdates) != 1 || req.FeatureUpdates[0].Feature != featurelevel.Feature {
+		return 0, false
+	}
+	return uint16(max(0, req.FeatureUpdates[0].MaxVersionLevel)), true
 }
 
 // featureError returns why a feature does not get the requested level, or nil if it has

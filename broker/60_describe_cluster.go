@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -48,6 +49,7 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 		nodes, relays = s.node.Image().Nodes(), s.node.Relays()
 		if may := c.access(); may.mayCluster(acl.Describe) {
 			s.node.TierStatus().Set(&resp.UnknownTags)
+			featurelevel.Of(s.node.Image()).Set(&resp.UnknownTags)
 		}
 	}
 	for _, n := range nodes {

@@ -162,6 +162,13 @@ var changesOf = map[int16]func(kmsg.Request, kmsg.Response) []changed{
 		}
 		return all
 	}),
+	57: changes(func(q *kmsg.UpdateFeaturesRequest, r *kmsg.UpdateFeaturesResponse) []changed {
+		level, ok := finalizes(q)
+		if !ok || q.ValidateOnly {
+			return nil
+		}
+		return []changed{{"cluster", fmt.Sprintf("finalize feature level %d", level), r.ErrorCode}}
+	}),
 	91: changes(func(q *kmsg.AlterShareGroupOffsetsRequest, r *kmsg.AlterShareGroupOffsetsResponse) (all []changed) {
 		for i := range q.Topics {
 			code := r.ErrorCode

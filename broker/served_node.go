@@ -32,6 +32,7 @@ type wholeNode interface {
 	LeadsAlone(id replication.GroupID) bool
 	Relays() map[int32]int32
 	Slack(node int32) time.Duration
+	Finalize(ctx context.Context, level uint16, validateOnly bool) error
 	AnswerPeers(answer func(request []byte, reply peercall.Reply))
 }
 
@@ -98,6 +99,16 @@ func (n *servedNode) AnswerPeers(answer func([]byte, peercall.Reply)) {
 	}); ok {
 		own.AnswerPeers(answer)
 	}
+}
+
+// Finalize raises the cluster's feature level, even if it is held.
+func (n *servedNode) Finalize(ctx context.Context, level uint16, validateOnly bool) error {
+	if own, ok := n.Core.(interface {
+		Finalize(context.Context, uint16, bool) error
+	}); ok {
+		return own.Finalize(ctx, level, validateOnly)
+	}
+	return protocol.Errorf(kerr.FeatureUpdateFailed, "this node cannot change the feature level")
 }
 
 func (n *servedNode) Relays() map[int32]int32 {

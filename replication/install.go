@@ -379,8 +379,8 @@ func (s *meshSource) part(ctx context.Context, q partRequest, take func([]byte))
 	return err
 }
 
-// demand asks the other node what lets this replica go faster than the throttle. A node of an older
-// release refuses, and then only the throttle counts.
+// demand asks the other node what lets this replica go faster than the throttle. Without a response,
+// only the throttle counts.
 func (s *meshSource) demand(ctx context.Context, id GroupID) (demand, bool) {
 	ctx, cancel := context.WithTimeout(ctx, demandTimeout)
 	defer cancel()

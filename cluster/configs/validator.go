@@ -279,3 +279,13 @@ func clip(s string) string {
 	}
 	return s
 }
+
+// nodeIDs allows a list of node ids.
+var nodeIDs = Validator{Text: "a list of node ids", Check: func(v any) error {
+	for _, item := range v.([]string) {
+		if id, err := strconv.ParseInt(item, 10, 32); err != nil || id < 0 {
+			return fmt.Errorf("%s is not a node id", clip(item))
+		}
+	}
+	return nil
+}}

@@ -89,6 +89,9 @@ func (a *app) writeStatus(s *admin.Status) error {
 	for _, c := range s.CatchingUp {
 		fmt.Fprintf(&out, "  behind      %s\n", c.Text())
 	}
+	if s.FeatureLevel != nil {
+		fmt.Fprintf(&out, "  version     %s\n", versionLine(s))
+	}
 	writeFindings(&out, a.outStyle.alert("Problems:"), s.Problems)
 	writeFindings(&out, a.outStyle.alert("Risks:"), findingsOf(s.Risks))
 	writeFindings(&out, a.outStyle.heading("To know:"), s.Notes)
@@ -125,6 +128,18 @@ func nodesUp(up, all int) string {
 		return strconv.Itoa(all) + " up"
 	}
 	return fmt.Sprintf("%d of %d up", up, all)
+}
+
+// versionLine says which releases the nodes run, and how far an upgrade has come.
+func versionLine(s *admin.Status) string {
+	text := fmt.Sprintf("%s, feature level %d", s.VersionsText(), s.FeatureLevel.Current)
+	switch {
+	case s.FeatureLevel.FinalizationPending:
+		return text + " (finalization pending)"
+	case s.FeatureLevel.Held:
+		return text + " (held)"
+	}
+	return text
 }
 
 func metadataLine(s *admin.Status) string {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fanfold/fanfold/broker"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/host"
 	nodeserver "github.com/fanfold/fanfold/internal/server" // the tests have a type named server
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -245,6 +246,10 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 	}
 	if hold := r.Node.Image().Hold().Text(); hold != "" {
 		fmt.Fprintf(out, "\n%s %s.\nIf this is no drill: %s cluster resume%s\n", a.outStyle.alert("On hold:"), hold, self, r.howToConnect())
+	}
+	if image := r.Node.Image(); featurelevel.IsHeld(image) {
+		fmt.Fprintf(out, "\n%s the feature level is held at %d, so you can still go back to the previous release.\nTo finish, upgrade all nodes and run: %s cluster finalize%s\n",
+			a.outStyle.alert("Upgrade not finalized:"), image.FeatureLevel(), self, r.howToConnect())
 	}
 	brokers := r.howToConnect()
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")

@@ -50,6 +50,7 @@ var namedSettings = []struct{ flag, config, usage string }{
 	{"amqp", "amqp.listener", "serve clients of RabbitMQ (AMQP 0-9-1) at `HOST:PORT`"},
 	{"node-id", "node.id", "`NUMBER` of this node, or hostname: the number behind the last - of the host's name"},
 	{"rack", "broker.rack", "`NAME` of where this node stands; replicas are spread over racks"},
+	{"gone-nodes", "upgrade.gone.nodes", "`ID,...` of nodes that are gone for good, to upgrade a cluster older than 0.5 without them"},
 }
 
 // usualAddresses are the values of flags that are given without one.

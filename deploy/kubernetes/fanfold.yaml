@@ -75,7 +75,8 @@ spec:
   replicas: 3
   # All at once: a cluster forms when all of its seeds are there.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # Without an explicit partition, a pod that is deleted during an update can come back with the old image.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   minReadySeconds: 10
   # Data stays when the set is deleted or scaled down: decommission first.
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
@@ -30,6 +31,7 @@ const seedsConfig = "cluster.seeds"
 type Cluster struct {
 	clusterID string
 	hold      cluster.Hold
+	levels    *featurelevel.State // nil: the brokers do not report their feature level
 	nodes     []*Node
 	quorum    *quorumView // of the metadata's group; nil: the brokers do not tell
 	quorumErr error       // why they do not tell, if they should
@@ -61,6 +63,7 @@ type Node struct {
 	Disk     *int64                  `json:"disk_bytes"`
 	Problem  string                  `json:"problem,omitempty"`
 	Tiered   *tierwire.Status        `json:"tiered,omitempty"`
+	Version  string                  `json:"version,omitempty"` // with which it last started
 	onDisk   diskUse                 // by partition
 	noRoom   map[TopicPartition]bool // its replicas on disks that take no records
 	peers    peerView
@@ -158,6 +161,7 @@ func (v *Cluster) gatherFenced(ctx context.Context, c *Client) error {
 			n.Rack = *b.Rack
 		}
 	}
+	v.takeLevels(featurelevel.StateOf(&resp.UnknownTags))
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/internal/tier/tierwire"
@@ -24,9 +25,10 @@ type peerView struct {
 	relays  map[int32]int32 // by peer
 	unheard []int32
 	slacks  map[int32]time.Duration // by peer; nil: the node was not asked
+	levels  *featurelevel.State     // nil: the node does not report the feature level
 }
 
-// gatherLinks asks each node how it reaches the others, and its tiered storage.
+// gatherLinks asks each node how it reaches the others, and for its tiered storage and the feature level.
 func (v *Cluster) gatherLinks(ctx context.Context, c *Client) {
 	if !v.serves[kmsg.DescribeCluster.Int16()] {
 		return
@@ -40,6 +42,7 @@ func (v *Cluster) gatherLinks(ctx context.Context, c *Client) {
 			return
 		}
 		n.Tiered = tierwire.StatusOf(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+		n.peers.levels = featurelevel.StateOf(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
 		n.peers.relays = map[int32]int32{}
 		n.peers.slacks = map[int32]time.Duration{}
 		for _, b := range resp.(*kmsg.DescribeClusterResponse).Brokers {
@@ -54,6 +57,7 @@ func (v *Cluster) gatherLinks(ctx context.Context, c *Client) {
 	})
 	for _, n := range v.nodes {
 		n.slow = n.Up && v.isSlow(n.ID)
+		v.takeLevels(n.peers.levels)
 	}
 }
 

@@ -17,8 +17,9 @@ import (
 type Status struct {
 	ClusterID       string               `json:"cluster_id"`
 	Well            bool                 `json:"well"`
-	Safe            bool                 `json:"safe"`           // well, and without risks
-	Hold            cluster.Hold         `json:"hold,omitempty"` // of a restored cluster
+	Safe            bool                 `json:"safe"`                    // well, and without risks
+	Hold            cluster.Hold         `json:"hold,omitempty"`          // of a restored cluster
+	FeatureLevel    *FeatureLevel        `json:"feature_level,omitempty"` // nil: the brokers do not report it
 	Problems        []Finding            `json:"problems"`
 	Risks           []Risk               `json:"risks"`
 	Notes           []Finding            `json:"notes"`
@@ -210,6 +211,7 @@ func diagnose(v *Cluster) *Status {
 	s.judgeMetadata(v)
 	s.judgePartitions(v)
 	s.judgeTiering(v)
+	s.judgeUpgrade(v)
 	s.takeNotes(v)
 	s.Risks = risksOf(v.safety())
 	s.Well = len(s.Problems) == 0

@@ -91,6 +91,8 @@ type testCluster struct {
 	kafka map[int32]string // addresses for clients
 	racks map[int32]string
 	seeds []string
+	// adjust, if set, changes the options with which a node starts.
+	adjust func(*Options)
 
 	mu     sync.Mutex
 	nodes  map[int32]*testBroker
@@ -185,7 +187,7 @@ func (c *testCluster) tryStart(ctx context.Context, id int32) error {
 		options.Listener, options.Dial, options.Identify = identity.Listen(peers), identity.Dial(c.host.Dial), identity.Check
 		options.Encryption = identity
 	}
-	n, err := Open(ctx, Options{
+	opts := Options{
 		DataDir: c.dirs[id], FS: disk, NodeID: id, Rack: c.racks[id], Version: "test",
 		Static: map[string]string{
 			"offsets.topic.num.partitions": "4", "transaction.state.log.num.partitions": "4",
@@ -202,7 +204,11 @@ func (c *testCluster) tryStart(ctx context.Context, id int32) error {
 			}
 			return 16 << 20, 1 << 40, nil // a node fills a reserve, whose size follows from the total
 		},
-	})
+	}
+	if c.adjust != nil {
+		c.adjust(&opts)
+	}
+	n, err := Open(ctx, opts)
 	if err != nil {
 		return errors.Join(err, s.Close(ctx))
 	}

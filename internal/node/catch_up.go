@@ -11,7 +11,7 @@ import (
 
 // CatchUp waits until Image has all changes of the metadata that any node had confirmed before
 // the call. It fails with LEADER_NOT_AVAILABLE if the metadata has no leader until ctx ends, or
-// for ten seconds if ctx has no deadline. Nodes of all releases answer it.
+// for ten seconds if ctx has no deadline.
 func (n *Node) CatchUp(ctx context.Context) error {
 	if n.mesh == nil {
 		return nil // all changes are made here

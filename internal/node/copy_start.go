@@ -61,7 +61,7 @@ func (n *Node) holdCopy(ctx context.Context) error {
 		return nil
 	}
 	image := n.Image()
-	if held, _ := image.Definition(copyHeldKey); held.Value != image.ClusterID() && image.FeatureLevel() >= DefinitionsLevel {
+	if held, _ := image.Definition(copyHeldKey); held.Value != image.ClusterID() {
 		changes := []cluster.DefinitionChange{{Key: copyHeldKey, Value: image.ClusterID()}}
 		if image.Hold() == cluster.NoHold {
 			changes = append(changes, cluster.HoldPosts.Change()...)

@@ -51,6 +51,10 @@ type discovery struct {
 	Seeds     []int32          `json:"seeds,omitempty"` // nodes at its own seeds, in ascending order; empty: not all have answered
 	Peers     map[int32]string `json:"peers,omitempty"` // addresses of all nodes of its cluster
 
+	// ConfirmsLevel is the highest feature level that the process supports, once it has recorded its hold, if any.
+	// Before that, and from Fanfold 0.5, it is 0.
+	ConfirmsLevel uint16 `json:"confirms.level,omitempty"`
+
 	// Refusal says why the node may not join. Final says that trying again does not help.
 	Refusal string `json:"refusal,omitempty"`
 	Final   bool   `json:"final,omitempty"`
@@ -310,7 +314,7 @@ func (f *forming) agree(answers []seedAnswer) (ids []int32, waits string) {
 
 // discovery returns what this node tells others about itself.
 func (n *Node) discovery() discovery {
-	d := discovery{ClusterID: n.ownCluster(), NodeID: n.opts.NodeID, Directory: n.dir.IDHex}
+	d := discovery{ClusterID: n.ownCluster(), NodeID: n.opts.NodeID, Directory: n.dir.IDHex, ConfirmsLevel: uint16(n.confirmsLevel.Load())}
 	n.knownMu.Lock()
 	d.Peers = maps.Clone(n.known.Peers)
 	n.knownMu.Unlock()

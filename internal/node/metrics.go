@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/featurelevel"
 )
 
 // nodeStats has the metrics of a Node, except those of requests.
@@ -52,8 +54,16 @@ func newNodeStats(reg prometheus.Registerer, n *Node) *nodeStats {
 	level := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fanfold_cluster_feature_level", Help: "Level of behaviour that all nodes of the cluster have agreed upon; 0 before this node is of one.",
 	}, func() float64 { return float64(n.machine.Image().FeatureLevel()) })
+	pending := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fanfold_cluster_finalization_pending", Help: "1 if all nodes are upgraded and the feature level is held until fanfold cluster finalize, otherwise 0.",
+	}, func() float64 {
+		if featurelevel.Of(n.machine.Image()).FinalizationPending() {
+			return 1
+		}
+		return 0
+	})
 	if reg != nil {
-		reg.MustRegister(level, s.syncSeconds, s.syncFiles, s.scrubbed, s.corruptions, s.offline,
+		reg.MustRegister(level, pending, s.syncSeconds, s.syncFiles, s.scrubbed, s.corruptions, s.offline,
 			s.leaderless, s.underReplicated, s.lagSeconds, s.lagRecords, riskCollector{n})
 	}
 	return s

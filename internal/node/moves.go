@@ -42,17 +42,8 @@ func (n *Node) runMoves(ctx context.Context) {
 			n.completeMove(ctx, m)
 		}
 		n.eachLost(func(r *localReplica, why error) { n.replaceLost(ctx, r, why) })
-		n.raiseFeatures(ctx)
+		n.raiseLevel(ctx)
 		n.growInternalTopics(ctx, &internal)
-	}
-}
-
-// raiseFeatures raises the feature level to what all nodes of the cluster support. The
-// metadata's leader does this.
-func (n *Node) raiseFeatures(ctx context.Context) {
-	image := n.machine.Image()
-	if level := image.RaisableFeatureLevel(); level > image.FeatureLevel() && n.Controller() == n.opts.NodeID {
-		n.proposeQuietly(ctx, "raise the cluster's feature level", &cluster.RaiseFeatureLevel{Level: level})
 	}
 }
 

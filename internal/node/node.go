@@ -48,7 +48,8 @@ type Options struct {
 	// MaxOpenFiles is how many files the process may open. Zero means what the operating system allows.
 	MaxOpenFiles int
 
-	// MaxFeatureLevel lets a test hold the cluster at a lower feature level. Zero means FeatureLevel.
+	// MaxFeatureLevel lets a test's node act as one of an older release. Zero means FeatureLevel. A node with a
+	// value below ServingFeatureLevel registers, and then waits like any node of a cluster at such a level.
 	MaxFeatureLevel uint16
 
 	// Space returns the size of the file system that has a directory, and how much of it is
@@ -60,6 +61,10 @@ type Options struct {
 
 	// Waits is called with what the node waits for while its cluster forms. It may be nil.
 	Waits func(what string)
+
+	// WaitsForUpgrade is called when the node finds its cluster below ServingFeatureLevel. The function that it
+	// returns is called when the wait ends. It may be nil.
+	WaitsForUpgrade func() (ended func())
 
 	// SyncWholeFrom has no effect.
 	//
@@ -115,6 +120,9 @@ type Node struct {
 	membership  context.Context                                                 // ends when the cluster no longer accepts this node
 	expel       context.CancelCauseFunc                                         // ends membership
 
+	// confirmsLevel is the feature level that this process confirms to the others. It is 0 until recordHold has run.
+	confirmsLevel atomic.Uint32
+
 	moving   atomic.Pointer[moveTable]
 	replicas replicaTable
 	suspects suspects
@@ -135,7 +143,7 @@ type Node struct {
 }
 
 // Open opens the data directory, or creates it, and starts everything in it. It returns
-// when the metadata is there and all replicas have begun to start.
+// when the metadata is there, the cluster has ServingFeatureLevel, and all replicas have begun to start.
 func Open(ctx context.Context, opts Options) (*Node, error) {
 	if opts.Logger == nil {
 		opts.Logger = slog.Default()
@@ -213,6 +221,12 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.register(ctx); err != nil {
 		return err
 	}
+	if err := n.awaitServingLevel(ctx); err != nil {
+		return err
+	}
+	if err := n.recordHold(ctx); err != nil {
+		return err
+	}
 	if err := n.holdCopy(ctx); err != nil {
 		return err
 	}
@@ -280,7 +294,7 @@ func (n *Node) register(ctx context.Context) error {
 		return nil // the others need its vote to go on without it
 	}
 	if image.ClusterID() == "" {
-		cmd := &cluster.BootstrapCluster{ClusterID: newClusterID(), FeatureLevel: cmp.Or(n.opts.MaxFeatureLevel, FeatureLevel), TimeMs: n.opts.Now().UnixMilli()}
+		cmd := &cluster.BootstrapCluster{ClusterID: newClusterID(), FeatureLevel: n.maxLevel(), TimeMs: n.opts.Now().UnixMilli()}
 		if _, err := n.Propose(ctx, cmd); err != nil && n.machine.Image().ClusterID() != cmd.ClusterID {
 			return fmt.Errorf("name the cluster: %w", err) // an earlier attempt may have succeeded
 		}
@@ -361,17 +375,12 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 	}
 	return &cluster.RegisterNode{Node: cluster.Node{
 		ID: n.opts.NodeID, Directory: n.dir.ID, Rack: n.opts.Rack, Listeners: listeners,
-		MinFeatureLevel: LowestFeatureLevel, MaxFeatureLevel: cmp.Or(n.opts.MaxFeatureLevel, FeatureLevel),
+		MinFeatureLevel: LowestFeatureLevel, MaxFeatureLevel: n.maxLevel(),
 		Version: n.opts.Version, RegisteredMs: n.opts.Now().UnixMilli(),
 	}}, nil
 }
 
-// The feature levels that this program supports. A new cluster runs at the highest one.
-// docs/operation/upgrades.md says what each of them begins.
 const (
-	LowestFeatureLevel = 1
-	FeatureLevel       = 12
-
 	ShareGroupsLevel   = 2
 	ClientMetricsLevel = 2
 	TransactionsLevel  = 2

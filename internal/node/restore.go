@@ -80,7 +80,7 @@ func PlanRestore(cfg RestoreConfig, old *cluster.Image, name string) (r *Restore
 		nodes = append(nodes, cluster.Node{ID: id, Directory: [16]byte(sum[:])})
 	}
 	changes := cluster.HoldAll.Change()
-	if cfg.Store != nil { // at any feature level: an older node ignores it
+	if cfg.Store != nil {
 		changes = append(changes, cluster.DefinitionChange{Key: storeMarkKey + clusterID, Value: tier.RestoredMark})
 	}
 	r.Image, err = old.With(&cluster.Define{ID: 1, Changes: changes}).Restored(clusterID, nodes)

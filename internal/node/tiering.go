@@ -87,9 +87,6 @@ func StoreUseOf(image *cluster.Image, clusterID string) tier.Use {
 }
 
 func (n *Node) noteStoreMark(ctx context.Context, mark string) error {
-	if n.Image().FeatureLevel() < RunningJobsLevel {
-		return nil
-	}
 	_, err := n.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: []cluster.DefinitionChange{{Key: storeMarkKey + n.ClusterID(), Value: mark}}})
 	return err
 }

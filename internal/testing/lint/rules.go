@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"internal/peercall"},
 	{"internal/host", "internal/kube"},
 	{"internal/backup/backupwire", "internal/node"},
-	{"internal/files/declared", "internal/tier"},
+	{"internal/featurelevel", "internal/files/declared", "internal/tier"},
 	{"cluster", "coordinator", "partition", "replication"},
 	{"log", "internal/auth", "internal/machine", "internal/mirror/mirrorwire", "internal/telemetry", "internal/tier/manifest", "internal/tier/tierwire"},
 	{"internal/gateway/amqp/message"}, // a format of records, which a redrive has to know

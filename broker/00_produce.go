@@ -192,9 +192,6 @@ func (p *produceCall) refusal() error {
 	default:
 		return protocol.Errorf(kerr.InvalidRequiredAcks, "acks is %d; it must be -1 (all), 0 or 1", p.request.Acks)
 	}
-	if p.request.TransactionalID != nil && !p.srv.transactions.Enabled() {
-		return protocol.Errorf(kerr.InvalidTxnState, "transactions are not supported yet")
-	}
 	return nil
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
@@ -76,7 +75,7 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 // it has answered, because the request is refused or asks only for the check.
 func (c *conn) answerForQueue(ctx context.Context, req *kmsg.DeleteTopicsRequest, asked []kmsg.DeleteTopicsRequestTopic, resp *kmsg.DeleteTopicsResponse) bool {
 	d := queuewire.DeletionOf(&req.UnknownTags)
-	if d == nil || c.srv.node.Image().FeatureLevel() < node.GatewaysLevel { // older nodes cannot be asked
+	if d == nil {
 		return false
 	}
 	may := c.access()

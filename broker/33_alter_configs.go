@@ -2,16 +2,13 @@ package broker
 
 import (
 	"context"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -123,14 +120,6 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 		if err := cc.client.checkDeadLetterTopic(ctx, name, ops); err != nil {
 			return err
 		}
-		for _, op := range ops {
-			if config := op.Name; cc.srv.node.Image().FeatureLevel() < groupConfigLevel(op) {
-				return protocol.Errorf(kerr.InvalidConfig, "%s can be changed when all nodes run a release that supports it", config)
-			}
-		}
-	}
-	if named[configs.PurgeRequiresDelete] && cc.srv.node.Image().FeatureLevel() < node.QueueRightsLevel {
-		return protocol.Errorf(kerr.InvalidConfig, "%s can be changed when all nodes run a release that supports it", configs.PurgeRequiresDelete)
 	}
 	cmd, err := cc.command(kind, name, ops)
 	if err != nil || cc.validateOnly {
@@ -143,35 +132,6 @@ func (cc *configChange) apply(ctx context.Context, kind kmsg.ConfigResourceType,
 	}
 	_, err = cc.srv.node.Propose(ctx, cmd)
 	return err
-}
-
-// groupConfigLevels has the feature level from which all nodes obey the configs of groups whose names
-// begin like this.
-var groupConfigLevels = map[string]uint16{
-	setting.Paced:           node.QueueStateLevel,
-	setting.InvalidDelays:   node.QueueStateLevel,
-	setting.Priorities:      node.QueueRulesLevel,
-	setting.Fair:            node.QueueRulesLevel,
-	setting.Name:            node.QueueRulesLevel,
-	"fanfold.limit.":        node.QueueRulesLevel,
-	"fanfold.expiry.":       node.QueueRulesLevel,
-	"fanfold.length.":       node.QueueRulesLevel,
-	"fanfold.dead.letters.": node.QueueRulesLevel,
-	"fanfold.dedup.":        node.QueueRulesLevel,
-	setting.LimitAt:         node.DefinitionsLevel,
-	setting.TTLFrom:         node.DefinitionsLevel,
-}
-
-func groupConfigLevel(op cluster.ConfigOp) (needed uint16) {
-	if op.Name == setting.Deliveries && strings.HasPrefix(strings.TrimSpace(op.Value), "-") {
-		return node.QueueRulesLevel // no limit
-	}
-	for prefix, level := range groupConfigLevels {
-		if strings.HasPrefix(op.Name, prefix) {
-			needed = max(needed, level)
-		}
-	}
-	return needed
 }
 
 func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops []cluster.ConfigOp) (cluster.Command, error) {
@@ -209,9 +169,6 @@ func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops [
 	case kmsg.ConfigResourceTypeGroupConfig:
 		return orNone(cluster.NewAlterGroupConfigs(image, name, cc.replace, ops))
 	case kmsg.ConfigResourceTypeClientMetrics:
-		if image.FeatureLevel() < node.ClientMetricsLevel {
-			return nil, protocol.Errorf(kerr.UnsupportedVersion, "client metrics can be configured when all nodes run a release that supports them")
-		}
 		if err := checkClientMatch(image, name, ops); err != nil {
 			return nil, err
 		}

@@ -8,8 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/coordinator/group"
-	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/queue"
@@ -23,14 +21,13 @@ import (
 //	2    flexible
 //	3    error messages
 
-// startDeleteGroups passes each group to its coordinator. A share group goes with its queues. If these have no
-// entries yet, its states are deleted first and then the group, so that the client can try again.
+// startDeleteGroups passes each group to its coordinator. A share group goes with its queues.
 func (c *conn) startDeleteGroups(k *call, req *kmsg.DeleteGroupsRequest) []submission {
 	var all []submission
 	for _, p := range splitDeleteGroups(req) {
 		all = append(all, submission{func(t machine.Token) {
 			d := &groupDeletion{conn: c, call: k, part: p, token: t}
-			d.submit(nil)
+			d.submit()
 		}, p.failed})
 	}
 	return all
@@ -45,20 +42,16 @@ type groupDeletion struct {
 }
 
 // shareLeft is the coordinator's answer if a share group still has states.
-type shareLeft []stored.ShareTopicPartitions
+type shareLeft struct{}
 
-// submit asks the coordinator to delete the group. deleted are the topics whose states are
-// deleted already.
-func (d *groupDeletion) submit(deleted [][16]byte) {
+// submit asks the coordinator to delete the group.
+func (d *groupDeletion) submit() {
 	r := d.conn.groupRequest(d.call, d.part.body, d)
 	whole := r.Step
 	r.Step = func(m *coordinators.GroupMachine, now time.Time, out *machine.Effects) {
-		if len(deleted) > 0 {
-			m.Apply(now, group.ShareStates{Group: d.part.group, Deleted: deleted}, out)
-		}
 		topics, _ := m.ShareTopics(d.part.group) // none, if it is no share group
 		if (len(topics) > 0 || catalog.HasQueues(d.conn.srv.node.Image(), d.part.group)) && m.ChangeableShare(d.part.group) == nil {
-			out.Answer(d, shareLeft(topics))
+			out.Answer(d, shareLeft{})
 			return
 		}
 		whole(m, now, out)
@@ -68,22 +61,14 @@ func (d *groupDeletion) submit(deleted [][16]byte) {
 
 // Answered gets the coordinator's answer (machine.Token).
 func (d *groupDeletion) Answered(answer any) {
-	topics, ok := answer.(shareLeft)
-	if !ok {
+	if _, ok := answer.(shareLeft); !ok {
 		d.token.Answered(answer)
 		return
 	}
 	d.conn.srv.host.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), queue.AdminWait)
 		defer cancel()
-		var found bool
-		var deleted [][16]byte
-		var err error
-		if queues := d.conn.srv.queues; queues.HasEntries() {
-			found, err = queues.DeleteOfGroup(ctx, d.part.group, "")
-		} else {
-			deleted, err = shareTopicIDs(topics), queues.DeleteStates(ctx, d.part.group, topics)
-		}
+		found, err := d.conn.srv.queues.DeleteOfGroup(ctx, d.part.group, "")
 		switch code, _ := protocol.ErrorOf(err); {
 		case errors.Is(err, kerr.NonEmptyGroup), found:
 			d.token.Answered(d.part.failed(&kerr.Error{Code: code}))
@@ -91,7 +76,7 @@ func (d *groupDeletion) Answered(answer any) {
 			d.token.Refused(kerr.CoordinatorNotAvailable)
 		default:
 			again := *d // a token can be answered only once
-			again.submit(deleted)
+			again.submit()
 		}
 	})
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -101,12 +100,5 @@ func featureError(levels map[string]int16, asked *kmsg.UpdateFeaturesRequestFeat
 
 // features returns the finalized features with their levels.
 func (s *Server) features() map[string]int16 {
-	levels := map[string]int16{groupVersion: 1}
-	if s.node.Image().FeatureLevel() >= node.ShareGroupsLevel {
-		levels[shareVersion] = 2
-	}
-	if s.transactions.Enabled() {
-		levels[transactionVersion] = 2
-	}
-	return levels
+	return map[string]int16{groupVersion: 1, shareVersion: 2, transactionVersion: 2}
 }

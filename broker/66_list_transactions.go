@@ -28,9 +28,6 @@ const (
 func (c *conn) listTransactions(ctx context.Context, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	t := c.srv.transactions
-	if !t.Enabled() {
-		return resp // there are none
-	}
 	wanted := transactionFilter(req, time.Now(), resp)
 	if len(req.ProducerIDFilters) > 0 && t.Loading() {
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // a missing transaction would count as hanging

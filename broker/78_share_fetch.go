@@ -267,7 +267,7 @@ func (f *shareFetchCall) findItems(acks []partitionAcks) {
 			continue
 		}
 		it.ackErr = it.err
-		if text := cmp.Or(checkRenew(it.acks, f.request.IsRenewAck), checkSnooze(it.acks, image)); it.err == nil && text != "" {
+		if text := checkRenew(it.acks, f.request.IsRenewAck); it.err == nil && text != "" {
 			it.ackErr = protocol.Errorf(kerr.InvalidRequest, "%s", text)
 		}
 	}

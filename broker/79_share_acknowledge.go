@@ -94,12 +94,12 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 			out.Partition = p.Partition
 			topic, partition, err := c.srv.sharePartition(image, &may, key.group, at)
 			known = shorterLock(known, partition)
-			if text := cmp.Or(wrong, checkRenew(acks, req.IsRenewAck), checkSnooze(acks, image)); err == nil && text != "" {
+			if text := cmp.Or(wrong, checkRenew(acks, req.IsRenewAck)); err == nil && text != "" {
 				err = protocol.Errorf(kerr.InvalidRequest, "%s", text)
 			}
 			in := transactionsOf(acks)
 			if err == nil {
-				err = c.srv.checkShareTransactions(&may, in)
+				err = checkShareTransactions(&may, in)
 			}
 			answer := func(err error) {
 				c.shareAcknowledged(out, topic, at, err)

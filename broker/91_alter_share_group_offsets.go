@@ -111,9 +111,7 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 			c.shareAltered(&resp.Topics[places[i].topic].Partitions[places[i].partition], err)
 		}
 	}
-	if c.srv.queues.HasEntries() {
-		_, _ = c.srv.queues.SyncGroup(ctx, req.GroupID) // so that all protocols know a new queue now; otherwise they do soon
-	}
+	_, _ = c.srv.queues.SyncGroup(ctx, req.GroupID) // so that all protocols know a new queue now; otherwise they do soon
 	return resp
 }
 

@@ -6,9 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/coordinator/group"
-	"github.com/fanfold/fanfold/coordinator/stored"
-	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/protocol"
@@ -30,9 +27,9 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		return resp
 	}
 	image := c.srv.node.Image()
-	byName := map[string][]stored.ShareTopicPartitions{} // several, if a topic was created again
+	hasRead := map[string]bool{}
 	for _, t := range read {
-		byName[t.Name] = append(byName[t.Name], t)
+		hasRead[t.Name] = true
 	}
 	for _, asked := range firstOf(req.Topics, func(t *kmsg.DeleteShareGroupOffsetsRequestTopic) string { return t.Topic }) {
 		out := kmsg.NewDeleteShareGroupOffsetsResponseTopic()
@@ -40,8 +37,8 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		t, err := host.TopicByName(image, asked.Topic)
 		if err == nil {
 			out.TopicID = t.ID
-			if topics, ok := byName[t.Name]; ok {
-				err = c.srv.deleteShareOffsets(ctx, req.GroupID, topics)
+			if hasRead[t.Name] {
+				_, err = c.srv.queues.DeleteOfGroup(ctx, req.GroupID, t.Name)
 			} else {
 				err = protocol.Errorf(kerr.UnknownTopicOrPartition, "group %q has not read topic %q: there is nothing to delete", req.GroupID, t.Name)
 			}
@@ -53,16 +50,4 @@ func (c *conn) deleteShareGroupOffsets(ctx context.Context, req *kmsg.DeleteShar
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp
-}
-
-// deleteShareOffsets deletes a group's queue on topics that all have the same name.
-func (s *Server) deleteShareOffsets(ctx context.Context, id string, topics []stored.ShareTopicPartitions) error {
-	if s.queues.HasEntries() {
-		_, err := s.queues.DeleteOfGroup(ctx, id, topics[0].Name)
-		return err
-	}
-	if err := s.queues.DeleteStates(ctx, id, topics); err != nil {
-		return err
-	}
-	return coordinators.AsError(s.groups.Tell(ctx, id, group.ShareStates{Group: id, Deleted: shareTopicIDs(topics)}))
 }

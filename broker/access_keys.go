@@ -13,7 +13,6 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -35,9 +34,6 @@ func (s *Server) doKeyCall(ctx context.Context, call accesskey.Call) ([]accesske
 	image, err := s.queues.CurrentImage(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if level := image.FeatureLevel(); level < node.DefinitionsLevel {
-		return nil, protocol.Errorf(kerr.UnsupportedVersion, "access keys need feature level %d, and the cluster has %d; they work once every node runs this release", node.DefinitionsLevel, level)
 	}
 	if (call.User != "" || call.Verb == accesskey.Create) && len(image.Credentials(call.User)) == 0 {
 		return nil, protocol.Errorf(kerr.ResourceNotFound, "user %q does not exist; create it first with: fanfold user create", host.Clip(call.User))

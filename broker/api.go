@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/wire"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -20,8 +19,6 @@ type api struct {
 	// start begins a call whose body is in the frame. It runs on the reader's goroutine.
 	// From then on it owns the call and the frame, whatever it returns.
 	start func(c *conn, k *call, f *wire.Buffer, body []byte) error
-	// level is the first feature level of the cluster at which the API is served.
-	level uint16
 	// needs has the rights that a request needs: its row of the table of that name.
 	needs []need
 }
@@ -61,14 +58,14 @@ func init() {
 		{key: 21, name: "DeleteRecords", min: 0, max: 2, listedMin: 0, start: queued((*conn).deleteRecords)},
 		{key: 22, name: "InitProducerId", min: 0, max: 5, listedMin: 0, start: queued((*conn).initProducerID)},
 		{key: 23, name: "OffsetForLeaderEpoch", min: 2, max: 4, listedMin: 2, start: queued((*conn).offsetForLeaderEpoch)},
-		{key: 24, name: "AddPartitionsToTxn", min: 0, max: 5, listedMin: 0, start: queued((*conn).addPartitionsToTxn), level: node.TransactionsLevel},
-		{key: 25, name: "AddOffsetsToTxn", min: 0, max: 4, listedMin: 0, start: queued((*conn).addOffsetsToTxn), level: node.TransactionsLevel},
-		{key: 26, name: "EndTxn", min: 0, max: 5, listedMin: 0, start: queued((*conn).endTxn), level: node.TransactionsLevel},
-		{key: 27, name: "WriteTxnMarkers", min: 1, max: 2, listedMin: 1, start: queued((*conn).writeTxnMarkers), level: node.TransactionsLevel},
-		{key: 28, name: "TxnOffsetCommit", min: 0, max: 6, listedMin: 0, start: toCoordinator((*conn).startTxnOffsetCommit), level: node.TransactionsLevel},
-		{key: 29, name: "DescribeACLs", min: 1, max: 3, listedMin: 1, start: queued((*conn).describeACLs), level: node.ACLsLevel},
-		{key: 30, name: "CreateACLs", min: 1, max: 3, listedMin: 1, start: queued((*conn).createACLs), level: node.ACLsLevel},
-		{key: 31, name: "DeleteACLs", min: 1, max: 3, listedMin: 1, start: queued((*conn).deleteACLs), level: node.ACLsLevel},
+		{key: 24, name: "AddPartitionsToTxn", min: 0, max: 5, listedMin: 0, start: queued((*conn).addPartitionsToTxn)},
+		{key: 25, name: "AddOffsetsToTxn", min: 0, max: 4, listedMin: 0, start: queued((*conn).addOffsetsToTxn)},
+		{key: 26, name: "EndTxn", min: 0, max: 5, listedMin: 0, start: queued((*conn).endTxn)},
+		{key: 27, name: "WriteTxnMarkers", min: 1, max: 2, listedMin: 1, start: queued((*conn).writeTxnMarkers)},
+		{key: 28, name: "TxnOffsetCommit", min: 0, max: 6, listedMin: 0, start: toCoordinator((*conn).startTxnOffsetCommit)},
+		{key: 29, name: "DescribeACLs", min: 1, max: 3, listedMin: 1, start: queued((*conn).describeACLs)},
+		{key: 30, name: "CreateACLs", min: 1, max: 3, listedMin: 1, start: queued((*conn).createACLs)},
+		{key: 31, name: "DeleteACLs", min: 1, max: 3, listedMin: 1, start: queued((*conn).deleteACLs)},
 		{key: 32, name: "DescribeConfigs", min: 1, max: 4, listedMin: 1, start: queued((*conn).describeConfigs)},
 		{key: 33, name: "AlterConfigs", min: 0, max: 2, listedMin: 0, start: queued((*conn).alterConfigs)},
 		{key: 34, name: "AlterReplicaLogDirs", min: 1, max: 2, listedMin: 1, start: queued((*conn).alterReplicaLogDirs)},
@@ -82,29 +79,29 @@ func init() {
 		{key: 46, name: "ListPartitionReassignments", min: 0, max: 0, listedMin: 0, start: queued((*conn).listPartitionReassignments)},
 		{key: 47, name: "OffsetDelete", min: 0, max: 0, listedMin: 0, start: ofGroup(offsetDeleteGroup, offsetDeleteFailed)},
 		{key: 48, name: "DescribeClientQuotas", min: 0, max: 1, listedMin: 0, start: queued((*conn).describeClientQuotas)},
-		{key: 49, name: "AlterClientQuotas", min: 0, max: 1, listedMin: 0, start: queued((*conn).alterClientQuotas), level: node.QuotasLevel},
-		{key: 50, name: "DescribeUserSCRAMCredentials", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeUserScramCredentials), level: node.UsersLevel},
-		{key: 51, name: "AlterUserSCRAMCredentials", min: 0, max: 0, listedMin: 0, start: queued((*conn).alterUserScramCredentials), level: node.UsersLevel},
+		{key: 49, name: "AlterClientQuotas", min: 0, max: 1, listedMin: 0, start: queued((*conn).alterClientQuotas)},
+		{key: 50, name: "DescribeUserSCRAMCredentials", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeUserScramCredentials)},
+		{key: 51, name: "AlterUserSCRAMCredentials", min: 0, max: 0, listedMin: 0, start: queued((*conn).alterUserScramCredentials)},
 		{key: 55, name: "DescribeQuorum", min: 0, max: 2, listedMin: 0, start: queued((*conn).describeQuorum)},
 		{key: 57, name: "UpdateFeatures", min: 0, max: 2, listedMin: 0, start: queued((*conn).updateFeatures)},
 		{key: 60, name: "DescribeCluster", min: 0, max: 2, listedMin: 0, start: queuedRun(describeClusterOrCall)},
 		{key: 61, name: "DescribeProducers", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeProducers)},
 		{key: 64, name: "UnregisterBroker", min: 0, max: 0, listedMin: 0, start: queued((*conn).unregisterBroker)},
-		{key: 65, name: "DescribeTransactions", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeTransactions), level: node.TransactionsLevel},
-		{key: 66, name: "ListTransactions", min: 0, max: 2, listedMin: 0, start: queued((*conn).listTransactions), level: node.TransactionsLevel},
+		{key: 65, name: "DescribeTransactions", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeTransactions)},
+		{key: 66, name: "ListTransactions", min: 0, max: 2, listedMin: 0, start: queued((*conn).listTransactions)},
 		{key: 68, name: "ConsumerGroupHeartbeat", min: 0, max: 1, listedMin: 0, start: ofGroup(consumerGroupHeartbeatGroup, consumerGroupHeartbeatFailed)},
 		{key: 69, name: "ConsumerGroupDescribe", min: 0, max: 1, listedMin: 0, start: ofGroups(splitConsumerGroupDescribe, joinConsumerGroupDescribe)},
-		{key: 71, name: "GetTelemetrySubscriptions", min: 0, max: 0, listedMin: 0, start: queuedWithClient((*conn).getTelemetrySubscriptions), level: node.ClientMetricsLevel},
-		{key: 72, name: "PushTelemetry", min: 0, max: 0, listedMin: 0, start: queuedWithClient((*conn).pushTelemetry), level: node.ClientMetricsLevel},
+		{key: 71, name: "GetTelemetrySubscriptions", min: 0, max: 0, listedMin: 0, start: queuedWithClient((*conn).getTelemetrySubscriptions)},
+		{key: 72, name: "PushTelemetry", min: 0, max: 0, listedMin: 0, start: queuedWithClient((*conn).pushTelemetry)},
 		{key: 74, name: "ListConfigResources", min: 0, max: 1, listedMin: 0, start: queued((*conn).listConfigResources)},
 		{key: 75, name: "DescribeTopicPartitions", min: 0, max: 0, listedMin: 0, start: queued((*conn).describeTopicPartitions)},
-		{key: 76, name: "ShareGroupHeartbeat", min: 1, max: 1, listedMin: 1, start: ofGroup(shareGroupHeartbeatGroup, shareGroupHeartbeatFailed), level: node.ShareGroupsLevel},
-		{key: 77, name: "ShareGroupDescribe", min: 1, max: 1, listedMin: 1, start: ofGroups(splitShareGroupDescribe, joinShareGroupDescribe), level: node.ShareGroupsLevel},
-		{key: 78, name: "ShareFetch", min: 1, max: 2, listedMin: 1, start: (*conn).startShareFetch, level: node.ShareGroupsLevel},
-		{key: 79, name: "ShareAcknowledge", min: 1, max: 2, listedMin: 1, start: (*conn).startShareAcknowledge, level: node.ShareGroupsLevel},
-		{key: 90, name: "DescribeShareGroupOffsets", min: 0, max: 1, listedMin: 0, start: queued((*conn).describeShareGroupOffsets), level: node.ShareGroupsLevel},
-		{key: 91, name: "AlterShareGroupOffsets", min: 0, max: 0, listedMin: 0, start: queued((*conn).alterShareGroupOffsets), level: node.ShareGroupsLevel},
-		{key: 92, name: "DeleteShareGroupOffsets", min: 0, max: 0, listedMin: 0, start: queued((*conn).deleteShareGroupOffsets), level: node.ShareGroupsLevel},
+		{key: 76, name: "ShareGroupHeartbeat", min: 1, max: 1, listedMin: 1, start: ofGroup(shareGroupHeartbeatGroup, shareGroupHeartbeatFailed)},
+		{key: 77, name: "ShareGroupDescribe", min: 1, max: 1, listedMin: 1, start: ofGroups(splitShareGroupDescribe, joinShareGroupDescribe)},
+		{key: 78, name: "ShareFetch", min: 1, max: 2, listedMin: 1, start: (*conn).startShareFetch},
+		{key: 79, name: "ShareAcknowledge", min: 1, max: 2, listedMin: 1, start: (*conn).startShareAcknowledge},
+		{key: 90, name: "DescribeShareGroupOffsets", min: 0, max: 1, listedMin: 0, start: queued((*conn).describeShareGroupOffsets)},
+		{key: 91, name: "AlterShareGroupOffsets", min: 0, max: 0, listedMin: 0, start: queued((*conn).alterShareGroupOffsets)},
+		{key: 92, name: "DeleteShareGroupOffsets", min: 0, max: 0, listedMin: 0, start: queued((*conn).deleteShareGroupOffsets)},
 	}
 	for _, a := range apis {
 		if a.needs = needs[a.key]; a.needs == nil {
@@ -122,17 +119,12 @@ func findAPI(key int16) *api {
 	return apiByKey[key]
 }
 
-// on reports whether the cluster's feature level is high enough for the API.
-func (s *Server) on(a *api) bool { return a.level == 0 || s.node.Image().FeatureLevel() >= a.level }
-
 // lists reports whether ApiVersions lists the API. Telemetry is always served, but only
 // listed while there are subscriptions. So nothing changes for clients before there are
 // any.
 func (s *Server) lists(a *api) bool {
-	if a.level == node.ClientMetricsLevel && (a.key == 71 || a.key == 72) && len(s.node.Image().AllClientMetrics()) == 0 {
-		return false
-	}
-	return s.on(a)
+	telemetry := a.key == 71 || a.key == 72
+	return !telemetry || len(s.node.Image().AllClientMetrics()) > 0
 }
 
 func (a *api) serves(version int16) bool { return version >= a.min && version <= a.max }

@@ -42,7 +42,7 @@ func (c *conn) dispatch(f *wire.Buffer, granted grant) error {
 		return refusal
 	}
 	a := findAPI(h.Key)
-	if err != nil || a == nil || !a.serves(h.Version) || !c.srv.on(a) {
+	if err != nil || a == nil || !a.serves(h.Version) {
 		defer c.srv.release(&granted)
 		defer f.Free()
 		return c.refuse(h, body, err)

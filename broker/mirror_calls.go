@@ -36,11 +36,9 @@ func (c *conn) answerMirrorCall(ctx context.Context, k *call, asked *mirrorwire.
 	m := mirrorCall{Call: asked, gate: &gate{srv: c.srv}, caller: c.caller(k), may: c.access()}
 	a := &mirrorwire.Answer{}
 	var err error
-	switch level := c.srv.node.Image().FeatureLevel(); {
+	switch {
 	case asked.List != nil:
 		m.list(a)
-	case level < mirrorwire.Level:
-		err = protocol.Errorf(kerr.UnsupportedVersion, "mirrors need feature level %d, and the cluster has %d; they work once every node runs this release", mirrorwire.Level, level)
 	case asked.Follow != nil:
 		a.Mirrors, err = m.follow(ctx)
 	case asked.Report != nil:

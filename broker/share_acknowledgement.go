@@ -2,14 +2,10 @@ package broker
 
 import (
 	"encoding/binary"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -64,15 +60,6 @@ func asDuration(value []byte, most time.Duration, to *time.Duration) bool {
 		*to = share.None
 	}
 	return true
-}
-
-// checkSnooze says why acknowledgements are refused if they snooze while older nodes may read the state, or "".
-func checkSnooze(acks []share.Acknowledgement, image *cluster.Image) string {
-	snoozes := func(a share.Acknowledgement) bool { return slices.Contains(a.Types, share.Snooze) }
-	if level := image.FeatureLevel(); level < node.RunningJobsLevel && slices.ContainsFunc(acks, snoozes) {
-		return fmt.Sprintf("snoozing needs feature level %d, and the cluster has %d; it works once every node runs this release", node.RunningJobsLevel, level)
-	}
-	return ""
 }
 
 // acknowledge passes on what the session's member says about its records. A member that paces itself is Fanfold's

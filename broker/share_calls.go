@@ -6,10 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol"
@@ -98,14 +96,6 @@ func shorterLock(a, b *sharehub.Partition) *sharehub.Partition {
 	return a
 }
 
-func shareTopicIDs(topics []stored.ShareTopicPartitions) [][16]byte {
-	ids := make([][16]byte, len(topics))
-	for i, t := range topics {
-		ids[i] = t.ID
-	}
-	return ids
-}
-
 // transactionsOf returns the transactions in which records are accepted.
 func transactionsOf(acks []share.Acknowledgement) (in []share.Transaction) {
 	for i := range acks {
@@ -117,10 +107,7 @@ func transactionsOf(acks []share.Acknowledgement) (in []share.Transaction) {
 }
 
 // checkShareTransactions returns why a client cannot accept records in transactions, or nil.
-func (s *Server) checkShareTransactions(may *access, in []share.Transaction) error {
-	if len(in) > 0 && s.node.Image().FeatureLevel() < node.QueueTransactionsLevel {
-		return protocol.Errorf(kerr.UnsupportedVersion, "records are accepted in transactions when every node of the cluster runs a release that knows that")
-	}
+func checkShareTransactions(may *access, in []share.Transaction) error {
 	for _, t := range in {
 		if err := may.check(acl.Write, acl.TransactionalID, t.ID); err != nil {
 			return err

@@ -9,8 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
@@ -143,16 +141,9 @@ func TestAcceptedTooLate(t *testing.T) {
 	}
 }
 
-// Fetches do not take such acknowledgements, and neither does a cluster with an older node. Its
-// other nodes could not keep them.
+// Fetches do not take such acknowledgements, and the transactional id has a maximum length.
 func TestAcceptInTransactionIsRefused(t *testing.T) {
 	n := newTestNode(t)
-	n.mu.machine = cluster.NewMachine()
-	n.mustPropose(&cluster.BootstrapCluster{ClusterID: testClusterID, FeatureLevel: node.QueueTransactionsLevel - 1, TimeMs: 1})
-	n.mustPropose(&cluster.RegisterNode{Node: cluster.Node{
-		ID: 1, Directory: [16]byte{1}, MinFeatureLevel: lowestFeatureLevel, MaxFeatureLevel: featureLevel,
-		Listeners: []cluster.Listener{{Name: DefaultListener, Host: "kafka.example", Port: 9092}},
-	}})
 	topic := n.topic("jobs", 1, nil)
 	s := testServer(t, n, Config{})
 	beginEarliest(t, s)
@@ -162,8 +153,6 @@ func TestAcceptInTransactionIsRefused(t *testing.T) {
 	if got := a.fetchSome(1); len(got) != 1 {
 		t.Fatalf("a has %v", got)
 	}
-	wantCode(t, "accept", a.acceptIn(p, 0), kerr.UnsupportedVersion)
-	n.mustPropose(&cluster.RaiseFeatureLevel{Level: featureLevel})
 	wantCode(t, "accept", a.acceptIn(p, 0), nil)
 	in := accept(0, 0)
 	in.AcknowledgeTypes = []int8{queuewire.AcceptIn}
@@ -171,20 +160,4 @@ func TestAcceptInTransactionIsRefused(t *testing.T) {
 	wantCode(t, "fetch", a.fetch(1, in).ErrorCode, kerr.InvalidRequest)
 	a.epoch--
 	wantCode(t, "long id", a.acceptIn(&payer{id: strings.Repeat("x", 256)}, 0), kerr.InvalidRequest)
-}
-
-// A node of an earlier release could not honour these configs.
-func TestNewGroupConfigsWaitForAllNodes(t *testing.T) {
-	n := newTestNode(t)
-	n.mu.machine = cluster.NewMachine()
-	n.mustPropose(&cluster.BootstrapCluster{ClusterID: testClusterID, FeatureLevel: node.QueueStateLevel - 1, TimeMs: 1})
-	n.mustPropose(&cluster.RegisterNode{Node: cluster.Node{
-		ID: 1, Directory: [16]byte{1}, MinFeatureLevel: lowestFeatureLevel, MaxFeatureLevel: node.QueueStateLevel,
-		Listeners: []cluster.Listener{{Name: DefaultListener, Host: "kafka.example", Port: 9092}},
-	}})
-	c := dial(t, testServer(t, n, Config{}))
-	wantCode(t, "paced", setGroupConfig(c, "fanfold.delivery.paced", "true"), kerr.InvalidConfig)
-	wantCode(t, "invalid delays", setGroupConfig(c, "fanfold.delivery.delays.invalid", "reject"), kerr.InvalidConfig)
-	n.mustPropose(&cluster.RaiseFeatureLevel{Level: node.QueueStateLevel})
-	wantCode(t, "paced", setGroupConfig(c, "fanfold.delivery.paced", "true"), nil)
 }

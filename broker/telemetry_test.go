@@ -109,18 +109,6 @@ func TestClientsPushMetrics(t *testing.T) {
 	}
 }
 
-// TestClientMetricsWaitForAllNodes: a node of the release before would stop at the command.
-func TestClientMetricsWaitForAllNodes(t *testing.T) {
-	node := newTestNode(t)
-	node.mu.machine = cluster.NewMachine()
-	node.mustPropose(&cluster.BootstrapCluster{ClusterID: testClusterID, FeatureLevel: 1, TimeMs: 1})
-	change := newConfigChange(&conn{srv: &Server{node: servedNode{node}}}, false, false)
-	_, err := change.command(kmsg.ConfigResourceTypeClientMetrics, "s", []cluster.ConfigOp{{Name: "metrics", Value: "*"}})
-	if err == nil || !strings.Contains(err.Error(), "when all nodes run") {
-		t.Errorf("at feature level 1: %v", err)
-	}
-}
-
 func TestPatternsOfClientMetricsAreLimited(t *testing.T) {
 	node := newTestNode(t)
 	set := func(name, match string) error {

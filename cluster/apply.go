@@ -219,7 +219,7 @@ func (c *AllocateProducerIDs) apply(i *Image) Result {
 }
 
 // alterOwn applies operations to the own configs of a queue or a topic, and returns those that are then in effect. The
-// two differ under a policy. key is that of the setting.Layers, which no cluster has below setting.LayersLevel.
+// two differ under a policy. key is that of the setting.Layers, which no cluster has below feature level 11.
 func (i *Image) alterOwn(key string, have map[string]string, replace bool, ops []ConfigOp) (after map[string]string, changed bool) {
 	d, found := i.Definition(key)
 	if !found {

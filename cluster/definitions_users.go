@@ -95,7 +95,8 @@ func (i *Image) shareError(after *Image, user string) error {
 func (i *Image) roomError(after *Image) error {
 	for m, measure := range measures {
 		most := measure.room
-		if i.featureLevel >= DefinitionUsersLevel { // before, nothing would keep users out of the reserve
+		// Logs from lower levels are still applied, and must give the results that they gave then.
+		if i.featureLevel >= DefinitionUsersLevel {
 			most += measure.room / reserveParts
 		}
 		if after.definitionUsage[m] > max(most, i.definitionUsage[m]) {
@@ -168,7 +169,7 @@ func (i *Image) markDeleted(user string) {
 func (c *DefinitionChange) usersError(i *Image) error {
 	switch {
 	case c.Remove || c.ChargeTo == "" && c.RunAs == nil:
-	case i.featureLevel < DefinitionUsersLevel: // older nodes take them for owners that do not exist
+	case i.featureLevel < DefinitionUsersLevel: // logs from lower levels must give the results that they gave then
 		return protocol.Errorf(kerr.ResourceNotFound, "%q names a user, which needs feature level %d", c.Key, DefinitionUsersLevel)
 	case c.RunAs != nil && c.RunAs.Account == StoredAccount && !i.hasAccount(c.RunAs.Principal):
 		return protocol.Errorf(kerr.ResourceNotFound, "%.300s was just deleted", c.RunAs.Principal)

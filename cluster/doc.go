@@ -20,6 +20,10 @@
 //     is applied again after an upgrade, and by nodes of another release. If they
 //     refused it, acknowledged topics would be missing on some nodes. So Apply
 //     decides by the image and the command alone.
+//   - Nodes do not serve below feature level 12, but commands still check lower levels.
+//     A node replays logs that were written at those levels, and while it waits for
+//     the level to rise it may replicate the metadata beside older nodes. Each
+//     command must have the same result on all of them.
 //   - A command of an unknown kind or version stops the machine ([ErrUnknownCommand]).
 //     If it were skipped, this node would have another image than its peers.
 //   - A replica is a node and an incarnation. The machine gives the number, and gives

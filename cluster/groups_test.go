@@ -84,15 +84,3 @@ func TestGroupsWithConfigsAreLimitedByLevel(t *testing.T) {
 		}
 	}
 }
-
-// Older releases refuse the config when they apply its command, so the level decides.
-func TestLongestRunningTimeNeedsItsLevel(t *testing.T) {
-	image := emptyImage()
-	alter := &AlterGroupConfigs{Group: "g", Ops: []ConfigOp{{Name: "fanfold.delivery.max.running.ms", Value: "5000"}}}
-	for level, allowed := range map[uint16]bool{RunningJobsLevel - 1: false, RunningJobsLevel: true} {
-		image.featureLevel = level
-		if err := alter.validate(image); (err == nil) != allowed {
-			t.Errorf("level %d: %v", level, err)
-		}
-	}
-}

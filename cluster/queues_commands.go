@@ -5,8 +5,6 @@ import (
 	"hash/fnv"
 	"iter"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -145,30 +143,13 @@ func (c *CreateQueue) validate(i *Image) error {
 	if i.NumQueues() >= maxQueues {
 		return protocol.Errorf(kerr.PolicyViolation, "the cluster has %d queues, which is the limit; delete some that are not used", i.NumQueues())
 	}
-	return i.groupConfigsError(c.Queue.Configs)
+	return invalidConfig(configs.ValidateGroup(c.Queue.Configs))
 }
 
-// highDeliveryLimitsLevel begins delivery limits above 1000. Older nodes would use the default of 5 in their place.
-const highDeliveryLimitsLevel = 9
-
-// RunningJobsLevel begins the longest running time of jobs. Older nodes do not know its config.
+// RunningJobsLevel is the feature level that introduced the maximum running time of jobs.
+//
+// Deprecated: Nodes do not serve below feature level 12, so there is no need to check for this level.
 const RunningJobsLevel = 11
-
-// groupConfigsError says why a group or a queue cannot have these configs, or nil.
-func (i *Image) groupConfigsError(all map[string]string) error {
-	limit, _ := strconv.Atoi(strings.TrimSpace(all[setting.Deliveries])) // ValidateGroup refuses what is no number
-	if limit > 1000 && i.FeatureLevel() < highDeliveryLimitsLevel {
-		return protocol.Errorf(kerr.InvalidConfig, "a delivery limit above 1000 needs feature level %d, and the cluster has %d; it works once every node runs this release",
-			highDeliveryLimitsLevel, i.FeatureLevel())
-	}
-	for _, c := range []struct{ name, what string }{{setting.MaxRunningTime, "a longest running time"}, {setting.PushGrace, "a grace period for pushes"}} {
-		if _, set := all[c.name]; set && i.FeatureLevel() < RunningJobsLevel {
-			return protocol.Errorf(kerr.InvalidConfig, "%s (%s) needs feature level %d, and the cluster has %d; it works once every node runs this release",
-				c.what, c.name, RunningJobsLevel, i.FeatureLevel())
-		}
-	}
-	return invalidConfig(configs.ValidateGroup(all))
-}
 
 func (c *CreateQueue) apply(i *Image) Result {
 	q := c.Queue
@@ -199,7 +180,7 @@ func (c *ChangeQueue) validate(i *Image) error {
 	if err := opsError(c.Ops, groupOps); err != nil || len(c.Ops) == 0 {
 		return err
 	}
-	return i.groupConfigsError(alter(i.QueueByID(c.ID).Configs, false, c.Ops))
+	return invalidConfig(configs.ValidateGroup(alter(i.QueueByID(c.ID).Configs, false, c.Ops)))
 }
 
 func (c *ChangeQueue) apply(i *Image) Result {

@@ -33,6 +33,7 @@ func (c *ReplaceNode) decodeBody(r *reader, _ byte) {
 }
 
 func (c *ReplaceNode) check(i *Image) error {
+	// Logs from lower levels are still applied, and must give the results that they gave then.
 	if i.featureLevel < ReplaceNodeLevel {
 		return protocol.Errorf(kerr.InvalidRequest,
 			"replacing a node needs feature level %d, and the cluster is at %d: start a node with a new id, and run: fanfold cluster decommission %d",

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/tree"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -189,8 +190,9 @@ func (c *AlterBrokerConfigs) validate(i *Image) error {
 const ManyQueuesLevel = 6
 
 func (i *Image) maxGroupsWithConfigs() int {
+	// Logs from lower levels are still applied, and must give the results that they gave then.
 	if i.featureLevel < ManyQueuesLevel {
-		return 10_000 // a node of an older release would not apply the command
+		return 10_000
 	}
 	return 100_000
 }
@@ -212,7 +214,7 @@ func (c *AlterGroupConfigs) validate(i *Image) error {
 	if err := opsError(c.Ops, groupOps); err != nil {
 		return err
 	}
-	return i.groupConfigsError(alter(i.GroupConfigs(c.Group), c.Replace, c.Ops))
+	return invalidConfig(configs.ValidateGroup(alter(i.GroupConfigs(c.Group), c.Replace, c.Ops)))
 }
 
 // dynamic returns what is set for one node or for all.

@@ -49,7 +49,7 @@ func startExportNode(t *testing.T, more map[string]string) *exportNode {
 	n.must(err)
 	t.Cleanup(n.kafka.Close)
 	t.Cleanup(n.web.CloseIdleConnections)
-	await(t, "the newest feature level", func() bool { return n.Queues.NeedsLevel(setting.LayersLevel) == nil && n.Node.Image().QueuesComplete() })
+	await(t, "the entries of all queues", func() bool { return n.Node.Image().QueuesComplete() })
 	return n
 }
 

@@ -304,7 +304,7 @@ func (f *secureFlags) admin(ctx context.Context, n *node.Node) (string, error) {
 func protectQueues(ctx context.Context, n *node.Node) error {
 	image := n.Image()
 	_, given := n.Configs().Static[configs.PurgeRequiresDelete]
-	if given || image.ACLs().Len() > 0 || image.FeatureLevel() < node.QueueRightsLevel {
+	if given || image.ACLs().Len() > 0 {
 		return nil
 	}
 	cmd, err := cluster.NewAlterBrokerConfigs(image, cluster.AllNodes, false, []cluster.ConfigOp{{Kind: cluster.ConfigSet, Name: configs.PurgeRequiresDelete, Value: "true"}})

@@ -75,7 +75,7 @@ type ShareUpdateValue struct {
 	ShareExtension
 }
 
-// ShareExtension is Fanfold's own. It is written from feature level 5 on.
+// ShareExtension is Fanfold's own. Records from release 0.2 lack it.
 type ShareExtension struct {
 	// EpochsBehind is LeaderEpoch less the epoch of the leader that has changed the state last. It is
 	// not 0 after a new leader has only loaded the state.
@@ -124,7 +124,7 @@ type ShareStateBatch struct {
 	Owner           string // who has records that are stored as available, until NotBeforeMillis
 	Transaction     ShareTransaction
 
-	// These are written from feature level 11 on.
+	// Records from release 0.4 or earlier lack these.
 
 	RanMillis     int64 // for how long Owner has worked on the records; negative: it has not begun; 0: not known
 	Stop          int8  // 1: Owner has worked for too long; 2: the records are cancelled

@@ -44,11 +44,7 @@ func (l *groupLogs) activated(now time.Time, epoch int32) {
 }
 
 func (l *groupLogs) LeaderEpoch(topic [16]byte, partition int32) (epoch int32, awaited bool) {
-	n := l.groups.node
-	if n.Image().FeatureLevel() < node.CheckedOffsetsLevel {
-		return 0, false
-	}
-	if epoch := n.Leader(topic, partition).Epoch; epoch > 0 {
+	if epoch := l.groups.node.Leader(topic, partition).Epoch; epoch > 0 {
 		return epoch, false
 	}
 	return 0, time.Now().Before(l.waitUntil)

@@ -29,9 +29,6 @@ const openWait = 3 * time.Second
 // answer. It leaves out coordinators that no living node runs: Kafka's tool is the way to free
 // readers while a coordinator is away.
 func (t *Transactions) CheckNotOpen(ctx context.Context, m Marker) error {
-	if t.node.Image().FeatureLevel() < node.CheckedAbortsLevel {
-		return nil
-	}
 	if _, err := host.TopicByName(t.node.Image(), m.Topic); err != nil {
 		return err
 	}

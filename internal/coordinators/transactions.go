@@ -95,11 +95,6 @@ func (t *Transactions) settings() transaction.Settings {
 	}
 }
 
-// Enabled reports whether all nodes of the cluster know transactions.
-func (t *Transactions) Enabled() bool {
-	return t.node.Image().FeatureLevel() >= node.TransactionsLevel
-}
-
 // TransactionStep is a request to the coordinator of a transactional id. If the coordinator
 // needs a new producer id, it is called again with one. Before that, newID is -1.
 type TransactionStep func(m *transaction.Machine, now time.Time, t machine.Token, newID int64, out *machine.Effects)
@@ -165,10 +160,7 @@ func (t *Transactions) Find(ctx context.Context, id string) (transaction.Info, *
 
 // CheckID returns why a request with this transactional id is not served, or nil.
 func (t *Transactions) CheckID(id string) error {
-	switch {
-	case !t.Enabled():
-		return protocol.Errorf(kerr.UnsupportedVersion, "transactions begin when every node of the cluster runs a release that knows them")
-	case id == "":
+	if id == "" {
 		return protocol.Errorf(kerr.InvalidRequest, "the transactional id is empty")
 	}
 	return nil

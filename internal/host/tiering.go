@@ -40,9 +40,6 @@ func IsTiered(t *cluster.Topic) bool {
 
 func (h *Host) tieringError(t *cluster.Topic, after map[string]string) error {
 	c, _ := configs.EffectiveTopic(h.node.Configs(), after) // the command has checked the values
-	if level := h.node.Image().FeatureLevel(); c.SetsTiering() && level < node.TieringLevel {
-		return fmt.Errorf("tiered storage needs feature level %d, and the cluster has %d; it works once every node runs this release", node.TieringLevel, level)
-	}
 	if err := c.CheckTiering(IsTiered(t)); err != nil || !c.RemoteStorage || IsTiered(t) {
 		return err
 	}

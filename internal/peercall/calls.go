@@ -1,33 +1,30 @@
 package peercall
 
 // Call is the first byte of a request. A number is never used again for something else.
+// The numbers 1, 4, 71 and 151 are retired.
 type Call byte
 
 // The calls whose handlers read the bytes themselves.
 const (
-	LoadState           Call = 1   // the stored state of a share partition, for its leader
-	SaveState           Call = 2   // changes of that state
+	SaveState           Call = 2   // changes of the stored state of a share partition
 	DeleteState         Call = 3   // delete it
-	PeekState           Call = 4   // the state, for anybody
-	LoadStatePart       Call = 5   // LoadState from an offset on
-	StateSummary        Call = 6   // PeekState without the batches
+	LoadStatePart       Call = 5   // that state from an offset on, for the partition's leader
+	StateSummary        Call = 6   // that state without the batches, for anybody
 	LastDeadLetter      Call = 66  // the last sequence number of a producer of dead letters
 	WriteDeadLetters    Call = 67  // append a batch of dead letters
-	Positions           Call = 71  // how far the groups are that the node coordinates
 	WriteMarkers        Call = 80  // markers for partitions that the node leads
 	AddToTransactions   Call = 81  // partitions of transactions that the node coordinates
 	QueueReports        Call = 82  // what share groups do in the partitions that the node leads
 	Advice              Call = 83  // the advice for a group that the node coordinates
 	DeadLetterOrigins   Call = 110 // the records that the dead letters of a producer stand for
-	PositionsAndReaders Call = 111 // Positions, and which share groups read which topics
+	PositionsAndReaders Call = 111 // how far the node's groups are, and which share groups read which topics
 	ReadersOfTopics     Call = 112 // PositionsAndReaders for some topics, with the positions of consumer groups only
 	ClientRequest       Call = 124 // a request of Kafka's protocol, with its principal
 	AwaitMetadata       Call = 141 // answers when the node's metadata has reached an index
 	AskPermits          Call = 130 // a partition's leader reports its permits, and asks for more
 	ClaimIDs            Call = 131 // which record is the first with each id
-	PublishInMemory     Call = 151 // messages of AMQP for queues in the node's memory
 	QueueUse            Call = 152 // the node's AMQP consumers of some queues
-	PublishNumbered     Call = 180 // PublishInMemory that may be repeated
+	PublishNumbered     Call = 180 // messages of AMQP for queues in the node's memory
 	ReadersBehind       Call = 181 // whether the publishers of such queues must wait
 	Connections         Call = 185 // list the node's connections of AMQP, or close one
 	Figures             Call = 160 // the node's last hour, or the advice for its groups
@@ -65,13 +62,13 @@ const (
 	SyncPending Call                                    = 174 // SyncGroup for the node's groups that wait for it
 )
 
-// The calls for rewinds, redrives and dead letters, from feature level 8 on.
+// The calls for rewinds, redrives and dead letters.
 const (
 	Replay            LeaderCall[SpanRequest, RedriveAnswer] = 210 // a rewind that keeps the unfinished records
 	DeadLetterSources LeaderCall[SpanRequest, ResultAnswer]  = 211 // the queues whose dead letters are among some records
 	MoveAhead         LeaderCall[SpanRequest, Done]          = 212 // copies of dead letters come first in the order of their keys
 	HasRecords        Call                                   = 213 // whether compaction has left some records in the node's replica
-	TopicConsumers    Call                                   = 214 // Positions of the consumer groups of one topic
+	TopicConsumers    Call                                   = 214 // the positions of the consumer groups of one topic
 )
 
 // PushStatus asks the node that posts the jobs of a queue how that goes.
@@ -90,19 +87,17 @@ const (
 	Due       LeaderCall[ViewRequest, ViewAnswer]        = 202 // View, with the delayed records in the order in which they are due
 )
 
-// Members asks the coordinator of a share group for them, from feature level 11 on.
+// Members asks the coordinator of a share group for them.
 const Members LeaderCall[Key, ResultAnswer] = 220
 
-// WouldRemove asks what other rules would remove from a partition, from feature level 11 on.
+// WouldRemove asks what other rules would remove from a partition.
 const WouldRemove LeaderCall[RemovalRequest, ResultAnswer] = 221
 
 // names has each call at its number, so two calls with one number do not compile. A call that is
 // missing here cannot get a handler.
 var names = [256]string{
-	LoadState:           "load state",
 	SaveState:           "save state",
 	DeleteState:         "delete state",
-	PeekState:           "peek state",
 	LoadStatePart:       "load state part",
 	StateSummary:        "state summary",
 	HighWatermark:       "high watermark",
@@ -112,7 +107,6 @@ var names = [256]string{
 	Wake:                "wake",
 	View:                "view",
 	Purge:               "purge",
-	Positions:           "positions",
 	Redrive:             "redrive",
 	Replay:              "replay",
 	DeadLetterSources:   "dead letter sources",
@@ -145,7 +139,6 @@ var names = [256]string{
 	ReportPermits:       "report permits",
 	ClaimAll:            "claim all",
 	Hold:                "hold",
-	PublishInMemory:     "publish in memory",
 	QueueUse:            "queue use",
 	PublishNumbered:     "publish numbered",
 	ReadersBehind:       "readers behind",

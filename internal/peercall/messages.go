@@ -322,7 +322,7 @@ type SettleRequest struct {
 	Lease        int64
 	Verdict      int8
 	Exact, Late  bool
-	Fingerprints bool  // Jobs begins with those of the receipts; feature level 8
+	Fingerprints bool  // Jobs begins with those of the receipts
 	Deliveries   int16 // of the receipts; only with Exact
 	TimeMillis   int64
 	Jobs         []byte // the offsets and the reason, as package lease encodes them

@@ -7,7 +7,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// The calls that belong to the entries of queues. They begin at feature level 8.
+// The calls that belong to the entries of queues.
 
 // IndexRequest is for a leader whose metadata must have reached an index first.
 type IndexRequest struct {

@@ -2,7 +2,7 @@ package peercall
 
 import "encoding/binary"
 
-// The calls about single jobs. They begin at feature level 8.
+// The calls about single jobs.
 
 // JobsRequest asks for the states of jobs.
 type JobsRequest struct {

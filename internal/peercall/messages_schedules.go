@@ -1,6 +1,6 @@
 package peercall
 
-// The calls for schedules. They begin at feature level 9.
+// The calls for schedules.
 const (
 	Schedule LeaderCall[ScheduleRequest, ResultAnswer] = 230
 	Clock    Call                                      = 231 // the node's time

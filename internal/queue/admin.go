@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
@@ -28,10 +27,6 @@ import (
 // AdminWait is how long a request of an administrator may wait for the group's coordinator, the
 // Store and the leaders of partitions together.
 const AdminWait = 15 * time.Second
-
-// noState is the offset of a rewind that deletes the state. The group then begins where its configs
-// say, when it comes.
-const noState int64 = -1
 
 // Progress says how far a group is in a partition.
 type Progress struct {
@@ -144,9 +139,6 @@ func refusal(a peercall.RedriveAnswer, err error) error {
 // Replay delivers the finished records from first to last to a group again. Unlike Rewind, it keeps all that
 // are not finished.
 func (s *Service) Replay(ctx context.Context, k share.Key, first, last int64) error {
-	if !s.HasEntries() {
-		return s.Redrive(ctx, k, first, last, 0)
-	}
 	return refusal(peercall.Replay.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last}))
 }
 
@@ -174,26 +166,12 @@ func (s *Service) Rewind(ctx context.Context, keys []share.Key, offset func(i in
 	return errs
 }
 
-// DeleteStates deletes what a group has done with topics. It is for clusters without entries of queues.
-func (s *Service) DeleteStates(ctx context.Context, group string, topics []stored.ShareTopicPartitions) error {
-	var keys []share.Key
-	for _, t := range topics {
-		for _, p := range t.Partitions {
-			keys = append(keys, share.Key{Group: group, Topic: t.ID, Partition: p})
-		}
-	}
-	return errors.Join(s.Rewind(ctx, keys, func(int) int64 { return noState })...)
-}
-
 // rewindHere changes the state of a share partition that this node leads in that epoch.
 // It throws away what the node has in memory twice: before the change, so that nothing more
 // is written, and after it, because somebody may have read meanwhile.
 func (s *Service) rewindHere(ctx context.Context, k share.Key, epoch int32, offset int64) error {
 	s.Hub.Reset(k)
 	defer s.Hub.Reset(k)
-	if offset == noState {
-		return s.Store.Delete(ctx, k)
-	}
 	session := rand.Uint64() | 1
 	if _, _, err := s.Store.Load(ctx, k, epoch, session); err != nil {
 		return err
@@ -222,14 +200,12 @@ func waiting[Q, A any](s *Service, answer func(context.Context, Q, node.Replica)
 
 func (s *Service) answerRewind(ctx context.Context, req peercall.RewindRequest, r node.Replica) (peercall.RedriveAnswer, error) {
 	epoch := r.LeaderEpoch() // after a wait for the store, it may be that of another leader
-	if req.Offset != noState {
-		defer s.Retention.Hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.Offset)()
-		if err := sharehub.CheckReachable(ctx, r, req.Offset); err != nil {
-			return refusing(r, err)
-		}
+	defer s.Retention.Hold(replication.GroupID{Topic: req.Topic, Partition: req.Partition}, req.Offset)()
+	if err := sharehub.CheckReachable(ctx, r, req.Offset); err != nil {
+		return refusing(r, err)
 	}
 	err := s.rewindHere(ctx, share.Key(req.Key), epoch, req.Offset)
-	if err == nil && req.Offset != noState {
+	if err == nil {
 		s.loadAfterRewind(ctx, share.Key(req.Key), r)
 	}
 	return refusing(r, err)

@@ -28,9 +28,6 @@ import (
 
 // How this node reads and changes the entries of queues. Package queueapi decides what to change.
 
-// HasEntries reports whether the cluster's feature level has entries for queues.
-func (s *Service) HasEntries() bool { return s.node.Image().FeatureLevel() >= node.QueueEntriesLevel }
-
 // Find returns a queue as it is now, with the metadata that says so. The Entry is zero if there is none.
 func (s *Service) Find(ctx context.Context, q queuewire.Queue) (catalog.Entry, *cluster.Image, error) {
 	image, err := s.CurrentImage(ctx)
@@ -38,7 +35,7 @@ func (s *Service) Find(ctx context.Context, q queuewire.Queue) (catalog.Entry, *
 		return catalog.Entry{}, nil, err
 	}
 	mayHaveJoined := image.Topic(coordinators.OffsetsTopic) != nil && (image.Topic(q.Topic) != nil || catalog.AwaitsBackfill(image, q.Group))
-	if s.HasEntries() && image.Queue(cluster.QueueKey(q)) == nil && mayHaveJoined {
+	if image.Queue(cluster.QueueKey(q)) == nil && mayHaveJoined {
 		if _, err := s.SyncGroup(ctx, q.Group); err != nil {
 			return catalog.Entry{}, nil, err
 		}

@@ -46,11 +46,8 @@ func (s *Service) ChangeJob(ctx context.Context, req peercall.ChangeJobRequest) 
 	return r.States[0], r.Changed, nil
 }
 
-// Hold begins or ends the hold of a record (queuewire.Hold). Below feature level 8 it does nothing.
+// Hold begins or ends the hold of a record (queuewire.Hold).
 func (s *Service) Hold(ctx context.Context, k share.Key, offset int64, begin bool) error {
-	if !s.HasEntries() {
-		return nil
-	}
 	req := peercall.ChangeJobRequest{Key: peercall.Key(k), Offset: offset, Action: string(queuewire.EndHoldJob)}
 	if begin {
 		req.Action = string(queuewire.HoldJob)

@@ -14,7 +14,6 @@ import (
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -53,10 +52,10 @@ func newKeeper(s *Service) *keeper {
 // follow is called with each new image. last may be nil.
 func (k *keeper) follow(image, last *cluster.Image) {
 	offsets := image.Topic(coordinators.OffsetsTopic)
-	if offsets == nil || image.FeatureLevel() < node.QueueEntriesLevel {
+	if offsets == nil {
 		return
 	}
-	if last == nil || last.FeatureLevel() < node.QueueEntriesLevel {
+	if last == nil {
 		for number := range offsets.Partitions {
 			k.lookAtPartition(int32(number))
 		}
@@ -98,9 +97,6 @@ func (k *keeper) lookAtPartition(number int32) { k.start(chore{partition: number
 
 // start has a chore done from its beginning. It does not block, and does not call a coordinator.
 func (k *keeper) start(c chore) {
-	if !k.srv.HasEntries() {
-		return
-	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if _, runs := k.mu.chores[c]; !runs {

@@ -15,9 +15,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// MembersLevel is the feature level that Members needs.
-const MembersLevel = node.RunningJobsLevel
-
 // Members asks the coordinator of a share group for its state and its members.
 func (s *Service) Members(ctx context.Context, id string) (g queuewire.Group, _ error) {
 	offsets := s.node.Image().Topic(node.OffsetsTopic)

@@ -20,14 +20,10 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// Package jobs runs a redrive. These are its steps that only a broker can take. All begin at feature level 8.
+// Package jobs runs a redrive. These are its steps that only a broker can take.
 
-// MoveAhead gives the copies of dead letters from first to last the places of their originals. Below
-// feature level 8 it does nothing.
+// MoveAhead gives the copies of dead letters from first to last the places of their originals.
 func (s *Service) MoveAhead(ctx context.Context, k share.Key, first, last int64) error {
-	if !s.HasEntries() {
-		return nil
-	}
 	_, err := peercall.MoveAhead.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last})
 	return err
 }
@@ -54,7 +50,7 @@ func (s *Service) compacted(t *cluster.Topic) bool {
 // the records. Unless all replicas still have them, they are finished again, so that their dead letters stay.
 func (s *Service) confirmRecords(ctx context.Context, p *sharehub.Partition, span peercall.SpanRequest) error {
 	t := s.node.Image().TopicByID(span.Topic)
-	if t == nil || !s.HasEntries() || !s.compacted(t) {
+	if t == nil || !s.compacted(t) {
 		return nil
 	}
 	var nodes []int32

@@ -115,10 +115,10 @@ func New(cfg Config) *Service {
 	s.Schedules = newScheduler(s, cfg.Registerer)
 	s.groups.BeginShare, s.groups.ShareRead, s.groups.Began = s.beginAdded, s.keeper.joined, s.keeper.lookAtPartition
 	s.transactions.HandleMarkers(StateTopic, s.writeMarker)
-	s.peers.Handle(s.Store.answerPeer, peercall.LoadState, peercall.SaveState, peercall.DeleteState, peercall.PeekState, peercall.LoadStatePart, peercall.StateSummary)
+	s.peers.Handle(s.Store.answerPeer, peercall.SaveState, peercall.DeleteState, peercall.LoadStatePart, peercall.StateSummary)
 	s.peers.Handle(s.answerAwaitMetadata, peercall.AwaitMetadata)
 	s.peers.Handle(s.answerWorkers, peercall.Workers)
-	s.peers.Handle(s.answerGateway, peercall.PublishInMemory, peercall.PublishNumbered, peercall.ReadersBehind, peercall.QueueUse, peercall.Connections)
+	s.peers.Handle(s.answerGateway, peercall.PublishNumbered, peercall.ReadersBehind, peercall.QueueUse, peercall.Connections)
 	s.peers.Handle(s.answerPushStatus, peercall.PushStatus)
 	s.peers.Handle(s.answerConsole, peercall.ConsoleTasks)
 	s.peers.Handle(s.keeper.answerSyncPending, peercall.SyncPending)

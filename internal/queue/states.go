@@ -31,7 +31,7 @@ func (s *Service) begun(ctx context.Context, k share.Key) (bool, error) {
 		return true, nil
 	}
 	l, err := s.Store.Peek(ctx, k)
-	if err != nil || !s.HasEntries() || l.Known && image.DeletedQueue(k.Group, k.Topic) == nil {
+	if err != nil || l.Known && image.DeletedQueue(k.Group, k.Topic) == nil {
 		return l.Known, err
 	}
 	if image, err = s.host.CurrentImage(ctx); err != nil { // another node may just have created the queue

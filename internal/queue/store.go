@@ -127,11 +127,6 @@ func (s *Store) beginSession(ctx context.Context, k share.Key, epoch int32, sess
 	return l.State, l.Known, err
 }
 
-// extended reports whether the feature level allows states in parts.
-func (s *Store) extended() bool {
-	return s.srv.node.Image().FeatureLevel() >= node.QueueStateLevel
-}
-
 // askState returns the answer to a load or a peek. Another node sends a large state in parts. It
 // does not change between them, because only the session that loads it may save.
 func (s *Store) askState(ctx context.Context, ask sharestate.Ask) (sharestate.Loaded, error) {
@@ -139,7 +134,6 @@ func (s *Store) askState(ctx context.Context, ask sharestate.Ask) (sharestate.Lo
 		answer any
 		err    error
 	}
-	ask.Partial = s.extended()
 	state, done := &share.Stored{Pages: s.pages}, make(chan result, 1)
 	for {
 		s.ask(ctx, ask, func(answer any, err error) { done <- result{answer, err} })

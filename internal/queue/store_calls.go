@@ -64,16 +64,12 @@ func (c *stateCall) Answered(answer any) {
 
 func (c *stateCall) Encode() []byte {
 	switch a := &c.ask; {
-	case a.Load && a.Partial:
-		return sharestate.AppendPart(nil, a.Key, a.Epoch, a.Session, a.From)
-	case a.Peek && a.Partial:
-		return sharestate.AppendSummary(nil, a.Key)
 	case a.Load:
-		return sharestate.AppendLoad(nil, a.Key, a.Epoch, a.Session)
+		return sharestate.AppendPart(nil, a.Key, a.Epoch, a.Session, a.From)
+	case a.Peek:
+		return sharestate.AppendSummary(nil, a.Key)
 	case a.Delete:
 		return sharestate.AppendDelete(nil, a.Key)
-	case a.Peek:
-		return sharestate.AppendPeek(nil, a.Key)
 	}
 	return sharestate.AppendSave(nil, c.ask.Save)
 }
@@ -98,7 +94,6 @@ func (c *stateCall) GiveUp(err error) {
 // submit asks a machine on this node.
 func (s *Store) submit(to *shard.Shard[*sharestate.Machine], ask *sharestate.Ask, t machine.Token) {
 	to.Submit(shard.Request[*sharestate.Machine]{Token: t, Urgent: true, Step: func(m *sharestate.Machine, now time.Time, out *machine.Effects) {
-		m.Extended = m.Extended || s.extended()
 		switch {
 		case ask.Load:
 			m.Load(now, t, ask.Key, ask.Epoch, ask.Session, out)
@@ -136,10 +131,8 @@ func (s *Store) answerPeer(request []byte, reply func([]byte, error)) {
 		switch err = cmp.Or(err, loaded.Err); {
 		case refused != nil:
 			reply(nil, refused)
-		case isState && err == nil && ask.Partial:
-			reply(sharestate.AppendPartial(peercall.Success(), loaded, &ask))
 		case isState && err == nil:
-			reply(sharestate.AppendLoaded(peercall.Success(), loaded), nil)
+			reply(sharestate.AppendLoaded(peercall.Success(), loaded, &ask))
 		default:
 			reply(peercall.Encode(nil, err), nil)
 		}

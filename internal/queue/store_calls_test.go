@@ -10,8 +10,8 @@ import (
 // Package sharestate writes the first byte of its requests itself. It must be the one in the table.
 func TestStateCallsHaveTheirNumbers(t *testing.T) {
 	for want, ask := range map[peercall.Call]sharestate.Ask{
-		peercall.LoadState: {Load: true}, peercall.SaveState: {}, peercall.DeleteState: {Delete: true}, peercall.PeekState: {Peek: true},
-		peercall.LoadStatePart: {Load: true, Partial: true}, peercall.StateSummary: {Peek: true, Partial: true},
+		peercall.SaveState: {}, peercall.DeleteState: {Delete: true},
+		peercall.LoadStatePart: {Load: true}, peercall.StateSummary: {Peek: true},
 	} {
 		if got := peercall.Call((&stateCall{ask: ask}).Encode()[0]); got != want {
 			t.Errorf("%+v is call %d, want %d", ask, got, want)

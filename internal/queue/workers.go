@@ -45,7 +45,7 @@ func (s *Service) WorkersWithJobs(ctx context.Context, queues []register.Queue, 
 		req.Queues = append(req.Queues, append(q.Topic[:], q.Group...))
 	}
 	answers := map[int32]map[int]register.Report{s.node.NodeID(): s.reportWorkers(req)}
-	if others := s.OtherNodes(); len(others) > 0 && s.HasEntries() {
+	if others := s.OtherNodes(); len(others) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, workersWithin)
 		defer cancel()
 		body, _ := json.Marshal(req) // this type cannot fail
@@ -119,9 +119,7 @@ func (s *Service) reportWorkers(req workersRequest) map[int]register.Report {
 }
 
 func (s *Service) addHeld(r *register.Report, q register.Queue) {
-	if s.HasEntries() { // the leases of older nodes have no marks
-		s.Hub.EachOwner(q, r.AddHeld)
-	}
+	s.Hub.EachOwner(q, r.AddHeld)
 }
 
 // Idle returns for how long this node has seen no worker of a queue but those of AMQP, or [register.InUse].

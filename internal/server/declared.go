@@ -3,13 +3,10 @@ package server
 import (
 	"context"
 	"net"
-	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/gateway/declare"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -32,19 +29,10 @@ func (s *Server) Apply(ctx context.Context, w *declared.Wanted, seeds int, needs
 		for forming.Err() == nil && (!s.hasFormed(seeds) || needsAdmin && !s.Node.Image().EverHadUsers()) {
 			wait.For(forming, 10*time.Millisecond)
 		}
-		if s.Node.Image().FeatureLevel() >= declare.Level { // otherwise it is an empty cluster that is being upgraded
-			return s.applyOnce(ctx, w)
-		}
+		return s.applyOnce(ctx, w)
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyLaterWithin)
 	defer cancel()
-	for ctx.Err() == nil && s.Node.Image().FeatureLevel() < declare.Level { // it rises moments after the last upgrade
-		if slices.ContainsFunc(s.Node.Image().Nodes(), func(n *cluster.Node) bool { return n.MaxFeatureLevel < declare.Level }) {
-			s.log.Warn("the file of --apply is left to the node that is upgraded last; if that one has no file, run fanfold apply")
-			return nil
-		}
-		wait.For(ctx, 10*time.Millisecond)
-	}
 	if err := s.applyOnce(ctx, w); err != nil {
 		s.log.Error(NotApplied, "error", err)
 	}
@@ -55,13 +43,12 @@ func (s *Server) Apply(ctx context.Context, w *declared.Wanted, seeds int, needs
 const NotApplied = "the file of --apply was not applied in full; mend it, and run fanfold apply"
 
 func (s *Server) hasFormed(seeds int) bool {
-	image := s.Node.Image()
-	for _, n := range image.Nodes() {
+	for _, n := range s.Node.Image().Nodes() {
 		if s.Node.Alive(n.ID) {
 			seeds--
 		}
 	}
-	return seeds <= 0 && image.FeatureLevel() >= declare.Level && s.Queues.HasEntries()
+	return seeds <= 0
 }
 
 func (s *Server) applyOnce(ctx context.Context, w *declared.Wanted) error {

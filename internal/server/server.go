@@ -195,7 +195,6 @@ func (s *Server) assembleQueues() {
 	queues, gate := s.Broker.Queues(queue.Internal{}), s.Broker.Gate(queue.Internal{})
 	s.Queues = queueapi.New(queues, gate, s.gatewayMemory)
 	s.Admin = inprocess.New(s.Queues, queues.Image, gate)
-	s.Queues.SetScript(s.Admin.Script())
 	s.declare.Configs = s.Node.Configs
 	s.declare.UsualReplicas = queues.UsualReplicas
 	s.Admin.AnswerFileCalls(s.declare.Answer)

@@ -1,5 +1,5 @@
 // Package inprocess runs package admin inside a node, with the rights of a gateway's caller. The console uses it,
-// and HTTP does to read topics and to manage users. It is also the queueapi.Script, for lower feature levels.
+// and HTTP does to read topics and to manage users.
 //
 // Its clients call the queue's service directly. Their Kafka requests reach the nodes in memory or over the peer
 // connections, and each node treats them as requests of the caller.

@@ -78,7 +78,7 @@ func (s *Service) AnswerFileCalls(h queue.CallHandler) { s.fileCalls = h }
 
 // Answer is the queue.CallHandler for the command line and the library.
 func (s *Service) Answer(ctx context.Context, c queueapi.Caller, call queuewire.Call) *queuewire.Answer {
-	if call.File == nil || !s.api.HasEntries() {
+	if call.File == nil {
 		return s.api.Answer(ctx, c, call)
 	}
 	if call.TimeoutMillis > 0 {

@@ -82,20 +82,10 @@ func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.A
 	return a, batches, err
 }
 
-func (s *Service) checkLevel() error {
-	if level := s.node.Image().FeatureLevel(); level < node.BackupsLevel {
-		return protocol.Errorf(kerr.UnsupportedVersion, "backups need feature level %d, and the cluster has %d; they work once every node runs this release", node.BackupsLevel, level)
-	}
-	return nil
-}
-
 // lastKey is the definition with the moment of the newest whole backup, in milliseconds since 1970.
 const lastKey = "cluster/last-backup"
 
 func (s *Service) done(ctx context.Context, at time.Time) error {
-	if err := s.checkLevel(); err != nil {
-		return err
-	}
 	return s.define(ctx, []cluster.DefinitionChange{{Key: lastKey, Value: strconv.FormatInt(at.UnixMilli(), 10)}})
 }
 
@@ -109,12 +99,9 @@ func (s *Service) resume(ctx context.Context) (cluster.Hold, error) {
 
 // declareLost takes one step of declaring the tiered store lost.
 func (s *Service) declareLost(ctx context.Context, c backupwire.Call) (mark string, _ error) {
-	image, err := s.currentImage(ctx)
+	_, err := s.currentImage(ctx) // the store's mark is in the metadata
 	if err != nil {
 		return "", err
-	}
-	if image.FeatureLevel() < node.RunningJobsLevel {
-		return "", protocol.Errorf(kerr.UnsupportedVersion, "a store can be declared lost once every node runs this release")
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()

@@ -21,9 +21,6 @@ import (
 
 // take makes one attempt at a cut. After LEADER_NOT_AVAILABLE another one may succeed.
 func (s *Service) take(ctx context.Context, pause time.Duration, partial bool) (backupwire.Cut, error) {
-	if err := s.checkLevel(); err != nil {
-		return backupwire.Cut{}, err
-	}
 	if pause < time.Millisecond || pause > backupwire.LongestPause {
 		return backupwire.Cut{}, protocol.Errorf(kerr.InvalidRequest, "--max-pause is %v, and must be from 1ms to %v", pause, backupwire.LongestPause)
 	}

@@ -24,9 +24,8 @@ type Connection struct {
 	VirtualHost string         `json:"vhost"`
 	Blocked     bool           `json:"blocked"`
 	Channels    []Channel      `json:"channels"`
-	// A node of an earlier release does not send these, nor the settings of channels.
-	Terms      *Terms `json:"terms,omitempty"`
-	Properties []byte `json:"properties,omitempty"` // the table that the client has sent
+	Terms       Terms          `json:"terms"`
+	Properties  []byte         `json:"properties,omitempty"` // the table that the client has sent
 }
 
 // Terms is what a connection has agreed on at its login.
@@ -109,8 +108,8 @@ func (g *Gateway) CloseConnection(ctx context.Context, c queueapi.Caller, name, 
 // connectionsQuestion is the request of peercall.Connections. The zero value asks for all of them.
 type connectionsQuestion struct {
 	closing, reason string // only this one, which is closed
-	only            string // only this one; a node of an earlier release answers with all
-	state           bool   // none of them, but the NodeState; it needs DetailsLevel
+	only            string // only this one
+	state           bool   // none of them, but the NodeState
 }
 
 func (q connectionsQuestion) append(b []byte) []byte {
@@ -119,9 +118,6 @@ func (q connectionsQuestion) append(b []byte) []byte {
 
 // askConnections calls connectionsHere on all nodes. With an error it returns those of the nodes that have answered.
 func (g *Gateway) askConnections(ctx context.Context, q connectionsQuestion) (_ []Connection, failure error) {
-	if err := g.queues.NeedsLevel(queueapi.PoliciesLevel); err != nil {
-		return nil, unmet(err)
-	}
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	all := g.connectionsHere(q)
@@ -142,11 +138,7 @@ func (g *Gateway) askConnections(ctx context.Context, q connectionsQuestion) (_ 
 }
 
 func (g *Gateway) answerConnections(r *binread.Reader) (answer []byte) {
-	q := connectionsQuestion{closing: string(r.Prefixed()), reason: string(r.Prefixed())}
-	if len(r.Rest) > 0 {
-		q.only = string(r.Prefixed())
-		q.state = r.Uint8() == 1
-	}
+	q := connectionsQuestion{closing: string(r.Prefixed()), reason: string(r.Prefixed()), only: string(r.Prefixed()), state: r.Uint8() == 1}
 	switch {
 	case r.Err != nil:
 	case q.state:
@@ -189,7 +181,7 @@ func (c *conn) describe() Connection {
 	d := Connection{
 		Name: fmt.Sprint(c.caller.Address, " -> ", c.socket.LocalAddr()), Label: c.name, Node: c.g.node, Peer: c.caller.Address,
 		User: c.user, VirtualHost: c.virtualHost, Blocked: c.mu.blocked, Properties: c.properties,
-		Terms: &Terms{
+		Terms: Terms{
 			Local: local, TLS: c.nc != c.socket, Mechanism: c.mechanism, Heartbeat: c.heartbeat,
 			FrameMax: c.frameMax, ChannelMax: c.channelMax, SinceMillis: c.since.UnixMilli(),
 		},

@@ -19,7 +19,6 @@ import (
 
 // deadLetter returns the dead letter of a message, and the queues that it reaches. The exchange is looked up now.
 func (g *Gateway) deadLetter(virtualHost string, m *message.Message, d message.Death) (*post, []*Queue) {
-	d.CountsOn = g.hasRoutingLevel()
 	dead, cycle := m.DeadLetter(d)
 	p, v := &post{message: dead, pass: g.queues.RoutedByBroker()}, g.current()
 	x := v.Exchange(virtualHost, d.Exchange)
@@ -27,10 +26,7 @@ func (g *Gateway) deadLetter(virtualHost string, m *message.Message, d message.D
 		return p, nil
 	}
 	p.moreKeys, _ = dead.MoreKeys("CC") // a header that is no array has none
-	routes, waits := g.routeNow(v, x, append(slices.Clip(p.moreKeys), dead.Key), dead)
-	if routes.Delayed {
-		p.delayInTargets(waits)
-	}
+	routes, waits := v.routeNow(x, append(slices.Clip(p.moreKeys), dead.Key), dead)
 	names := slices.DeleteFunc(routes.Queues, func(name string) bool { return slices.Contains(cycle, name) })
 	return p, append(g.targets(v, virtualHost, names), waits...)
 }
@@ -99,7 +95,7 @@ func (g *Gateway) routesTo(p *post, to []*Queue, rec *record.Record) (routes que
 	}
 	_, headers := p.message.Record()
 	ttl, _ := p.message.TTL() // it was checked when it was published
-	rec.Headers = append(queueHeaders(headers, priority, cmp.Or(ttl, instantTTL), p.delay), p.trail...)
+	rec.Headers = append(queueHeaders(headers, priority, cmp.Or(ttl, instantTTL)), p.trail...)
 	if len(others) > 0 {
 		routes.Pass = g.handover(p, others)
 	}

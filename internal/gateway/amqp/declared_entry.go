@@ -55,8 +55,6 @@ func (e fileEntry) declare(ctx context.Context) (declared.Outcome, error) {
 	return declared.Outcome{}, errorf(NotImplemented, "AMQP has no %s", e.Kind)
 }
 
-func (e fileEntry) hasLevel(level uint16) bool { return e.g.queues.NeedsLevel(level) == nil }
-
 // remove asks for the right also if the thing is gone, so that the answer tells nothing about what ACLs hide.
 func (e fileEntry) remove(right queueapi.Need, exists bool, remove func() error) (declared.Outcome, error) {
 	if err := e.g.queues.Allow(e.caller, right); err != nil {
@@ -70,13 +68,11 @@ func (e fileEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (de
 	if e.Absent {
 		return e.remove(need(queueapi.OpDelete, v.Name, ""), g.Has(e.Ref), func() error { return g.DeleteVirtualHost(ctx, e.caller, v.Name) })
 	}
-	var queueType string
 	var about AboutChange
 	o := e.Outcome(true)
 	has := g.About(v.Name)
-	if v.QueueType != "" && e.hasLevel(queueapi.PoliciesLevel) {
-		queueType = v.QueueType
-		o.Compare("default_queue_type", cmp.Or(g.DefaultQueueType(v.Name), "classic"), queueType)
+	if v.QueueType != "" {
+		o.Compare("default_queue_type", cmp.Or(g.DefaultQueueType(v.Name), "classic"), v.QueueType)
 	}
 	if v.Description != "" {
 		about.Description = &v.Description
@@ -84,16 +80,11 @@ func (e fileEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (de
 	if len(v.Tags) > 0 {
 		about.Tags = new(rabbitdefs.Tags(v.Tags))
 	}
-	if e.hasLevel(DetailsLevel) {
-		o.Compare("description", has.Description, cmp.Or(v.Description, has.Description))
-		o.Compare("tags", strings.Join(has.Tags, ","), strings.Join(*cmp.Or(about.Tags, &has.Tags), ","))
-	} else if about != (AboutChange{}) {
-		about = AboutChange{}
-		o.Detail = declared.NoAboutYet
-	}
-	created, err := g.SetVirtualHost(ctx, e.caller, v.Name, queueType, about, e.DryRun)
+	o.Compare("description", has.Description, cmp.Or(v.Description, has.Description))
+	o.Compare("tags", strings.Join(has.Tags, ","), strings.Join(*cmp.Or(about.Tags, &has.Tags), ","))
+	created, err := g.SetVirtualHost(ctx, e.caller, v.Name, v.QueueType, about, e.DryRun)
 	if created {
-		o = declared.Outcome{Result: declared.Created, Detail: o.Detail}
+		o = declared.Outcome{Result: declared.Created}
 	}
 	return o, err
 }
@@ -108,9 +99,6 @@ func policyOfEntry(from *declared.Policy) Policy {
 
 func (e fileEntry) policy(ctx context.Context, p Policy) (o declared.Outcome, _ error) {
 	g := e.g
-	if !e.hasLevel(queueapi.PoliciesLevel) {
-		return declared.Outcome{Result: declared.Skipped, Detail: declared.NoPoliciesYet}, nil
-	}
 	var has *Policy
 	all, _ := g.Policies(e.caller, p.VirtualHost) // if the caller may not see them, the change names the right that it needs
 	if i := slices.IndexFunc(all, func(other *Policy) bool { return other.Name == p.Name && other.Operator == p.Operator }); i >= 0 {
@@ -134,14 +122,6 @@ func (e fileEntry) policy(ctx context.Context, p Policy) (o declared.Outcome, _ 
 	return o, err
 }
 
-// implied returns the arguments that count although programs do not declare them.
-func (e fileEntry) implied(o *declared.Object) Table {
-	if e.hasLevel(queueapi.PoliciesLevel) {
-		return TableOf(o.Implied)
-	}
-	return TableOf(o.OfPolicies)
-}
-
 func (e fileEntry) exchange(ctx context.Context, x *declared.Exchange) (declared.Outcome, error) {
 	g := e.g
 	if e.Absent {
@@ -151,7 +131,7 @@ func (e fileEntry) exchange(ctx context.Context, x *declared.Exchange) (declared
 	}
 	created, err := g.DeclareExchange(ctx, e.caller, Exchange{
 		VirtualHost: e.VirtualHost, Name: e.Name, Type: cmp.Or(x.Type, "direct"), Durable: x.OfRabbitMQ().Durable, AutoDelete: x.AutoDelete,
-		Internal: x.Internal, Arguments: TableOf(x.Arguments), Policy: e.implied(&x.Object),
+		Internal: x.Internal, Arguments: TableOf(x.Arguments), Policy: TableOf(x.Implied),
 	}, e.DryRun)
 	return e.Outcome(!created), err
 }
@@ -167,7 +147,7 @@ func (e fileEntry) queue(ctx context.Context, q *declared.AMQPQueue) (declared.O
 	}
 	created, err := g.DeclareQueue(ctx, e.caller, Queue{
 		VirtualHost: e.VirtualHost, Name: e.Name, Durable: q.OfRabbitMQ().Durable, AutoDelete: q.AutoDelete,
-		Arguments: TableOf(q.Arguments), Policy: e.implied(&q.Object),
+		Arguments: TableOf(q.Arguments), Policy: TableOf(q.Implied),
 	}, e.DryRun)
 	return e.Outcome(!created), err
 }

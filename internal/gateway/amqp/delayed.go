@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,11 +21,6 @@ import (
 // A delayed exchange keeps its messages in a delay queue, which is made for the first of them. Each has its delay
 // and no time to live. So it expires when it is due, and the queue passes it to the router like any dead letter:
 // at the partition's leader, and again until all destinations have it.
-
-// routingLevel is the feature level that begins delay queues, consistent-hash exchanges, and old entries of x-death.
-const routingLevel = 9
-
-func (g *Gateway) hasRoutingLevel() bool { return g.queues.NeedsLevel(routingLevel) == nil }
 
 // headerMoreKey has one key of CC or BCC in a delay queue. The message itself has lost its BCC.
 const headerMoreKey = "amqp.more-key"
@@ -56,8 +52,8 @@ func exchangeOfDelays(e queueapi.Entry) (x route.Name, ok bool) {
 }
 
 // routeNow returns where a message goes now, and the delay queues in which it waits. keys end with its own.
-func (g *Gateway) routeNow(v *view, x *Exchange, keys []string, m *message.Message) (routes route.Routes, waits []*Queue) {
-	if m.Delay() == 0 || !g.hasRoutingLevel() {
+func (v *view) routeNow(x *Exchange, keys []string, m *message.Message) (routes route.Routes, waits []*Queue) {
+	if m.Delay() == 0 {
 		return v.Route(x, keys, &m.Properties), nil
 	}
 	routes = v.RouteUntilDelayed(x, keys, &m.Properties)
@@ -65,17 +61,6 @@ func (g *Gateway) routeNow(v *view, x *Exchange, keys []string, m *message.Messa
 		waits = append(waits, delayQueueOf(route.Name{VirtualHost: x.VirtualHost, Name: name}))
 	}
 	return routes, waits
-}
-
-func delayOf(millis int64) time.Duration {
-	return time.Duration(min(millis, queueapi.MaxDelay.Milliseconds())) * time.Millisecond
-}
-
-// delayInTargets is for a message that has passed a delayed exchange below routingLevel. It waits in its queues.
-func (p *post) delayInTargets(to []*Queue) {
-	if !slices.ContainsFunc(to, func(q *Queue) bool { return q.DelaysFor != nil }) {
-		p.delay = delayOf(p.message.TakeDelay())
-	}
 }
 
 // checkDelayed refuses now what a queue would refuse when the message is due.
@@ -101,7 +86,8 @@ func (p *post) delayHeaders() []queueapi.Header {
 	for _, h := range p.trail {
 		headers = append(headers, queueapi.Header{Key: append([]byte(trailPrefix), h.Key...), Value: h.Value})
 	}
-	return queueHeaders(headers, 0, 0, delayOf(p.message.Delay()))
+	delay := min(p.message.Delay(), queueapi.MaxDelay.Milliseconds())
+	return append(queueHeaders(headers, 0, 0), queueapi.Header{Key: []byte("fanfold.deliver.after"), Value: strconv.AppendInt(nil, delay, 10)})
 }
 
 // appendDelayed is appendBatch for a delay queue.

@@ -88,7 +88,6 @@ func (g *Gateway) remove(ctx context.Context, c queueapi.Caller, q *Queue, when 
 	}
 	var used error
 	if when.unused {
-		defer g.markRemoving(q)()
 		d.If = func(ctx context.Context, _ queueapi.Entry) error {
 			_, used = g.checkUnused(ctx, q, when.idle)
 			return used

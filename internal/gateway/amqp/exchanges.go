@@ -31,9 +31,6 @@ func (g *Gateway) DeclareExchange(ctx context.Context, c queueapi.Caller, x Exch
 	if err := x.CheckType(); err != nil {
 		return false, unmet(err)
 	}
-	if x.Matching() == route.Hash && !g.hasRoutingLevel() {
-		return false, unmet(g.queues.NeedsLevel(routingLevel))
-	}
 	if x.Name == "" {
 		return false, errDefaultExchange
 	}

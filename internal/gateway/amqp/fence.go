@@ -22,8 +22,6 @@ const (
 	fencesEvery = 100 * time.Millisecond
 	// sweepEvery is how often all queues are checked. follow misses a definition that comes and goes during a stall.
 	sweepEvery = 5 * time.Second
-	// skippedAfter is the gap between two checks after which other nodes may have taken this one for dead.
-	skippedAfter = 4 * fencesEvery
 )
 
 var errFenced = errorf(ConnectionForced, "other nodes could not reach this node, so this connection's exclusive queues or direct replies may have missed messages; connect again")
@@ -57,11 +55,8 @@ func (g *Gateway) fence(node int32, batch []parcel, errs []error) {
 		g.log.Warn("a node does not answer, so messages of AMQP for its exclusive queues and direct replies are unroutable", "silent_node", node)
 		err = errDeleted
 	}
-	for i, p := range batch {
+	for i := range batch {
 		errs[i] = err
-		if isReplyName(p.to.Name) && !g.queues.FencesMemory() && g.queues.Alive(node) {
-			errs[i] = errorf(InternalError, "node %d has not answered", node)
-		}
 	}
 }
 
@@ -76,7 +71,7 @@ func (g *Gateway) fences(node int32, parcels []parcel) (changes []queueapi.Chang
 			seen[name], changes = true, append(changes, replace(v, q))
 		}
 	}
-	if replies && g.queues.FencesMemory() {
+	if replies {
 		epoch, version := epochOf(v.defs, node)
 		changes = append(changes, queueapi.Change{Key: epochKey(node), Value: strconv.FormatUint(epoch+1, 10), Checked: true, Version: version})
 	}
@@ -112,21 +107,16 @@ func (g *Gateway) checkExclusive(name route.Name) {
 func (g *Gateway) watchFences() {
 	var epoch uint64
 	var swept time.Time
-	for last := time.Now(); g.open.Err() == nil; {
+	for g.open.Err() == nil {
 		if changed := g.queues.Changed(); g.queues.NumNodes() <= 1 {
 			wait.OrWake(g.open, time.Hour, changed)
-			last = time.Now()
 			continue
 		}
 		if !wait.For(g.open, fencesEvery) {
 			return
 		}
-		stalled := time.Since(last) > skippedAfter
-		last = time.Now()
 		// Without a majority this node cannot see whether its queues are fenced.
-		cutOff := g.queues.Alone() >= register.CutOffAfter
-		// Nodes of earlier releases do not fence. They skip the queues of a node that they do not hear.
-		if cutOff || (stalled || !g.queues.HearsMajority()) && !g.queues.FencesMemory() {
+		if g.queues.Alone() >= register.CutOffAfter {
 			g.evictOwners(func(*memoryQueue) bool { return true })
 		}
 		if now, _ := epochOf(g.queues.Definitions(), g.node); now != epoch || time.Since(swept) >= sweepEvery {

@@ -75,7 +75,6 @@ type Gateway struct {
 		replies   map[route.Name]*memoryQueue // of direct reply-to, by the name that others publish to
 		used      map[route.Name]time.Time    // the last use of queues that expire, by Gateway.now
 		firstUsed []route.Name                // the keys of used that the janitor has not seen yet
-		removing  map[route.Name]int64        // see markRemoving
 		leftovers map[route.Name]bool         // exclusive queues whose definitions may not be removed yet
 	}
 }
@@ -95,7 +94,7 @@ func New(queues *queueapi.Service, version string, log *slog.Logger) *Gateway {
 	g.remotes = remotes{run: rand.Uint64() | 1, silent: map[int32]bool{}, behind: map[int32]map[route.Name]bool{}}
 	g.outboxes.limit = queues.Memory.Outboxes
 	g.outboxes.all = map[destination]*outbox{}
-	g.mu.leftovers, g.mu.removing, g.mu.unchecked = map[route.Name]bool{}, map[route.Name]int64{}, map[*feed]bool{}
+	g.mu.leftovers, g.mu.unchecked = map[route.Name]bool{}, map[*feed]bool{}
 	queues.SetRouter(router{g}, g.DeadLetterTopics, g.boundElsewhere)
 	queues.SetKeepsPlace(g.isClassic)
 	queues.SetGatewayRemovals(g.wouldRemove)

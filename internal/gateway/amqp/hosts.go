@@ -81,9 +81,6 @@ func (g *Gateway) SetAbout(ctx context.Context, c queueapi.Caller, virtualHost s
 	if about.Description == old.Description && slices.Equal(about.Tags, old.Tags) {
 		return nil
 	}
-	if err := g.queues.NeedsLevel(DetailsLevel); err != nil {
-		return errorf(PreconditionFailed, "a virtual host cannot have a description or tags yet: %v", err)
-	}
 	value, _ := json.Marshal(about) // texts cannot fail
 	if len(value) > maxAboutBytes {
 		return errorf(PreconditionFailed, "the description and the tags have %d bytes; the limit is %d", len(value), maxAboutBytes)
@@ -113,9 +110,6 @@ func (g *Gateway) SetDefaultQueueType(ctx context.Context, c queueapi.Caller, vi
 	}
 	if g.DefaultQueueType(virtualHost) == change.Value {
 		return nil
-	}
-	if err := g.queues.NeedsLevel(queueapi.PoliciesLevel); err != nil {
-		return unmet(err)
 	}
 	return translate(g.define(ctx, c, []queueapi.Need{need(queueapi.OpCreate, virtualHost, "")}, dryRun, change))
 }

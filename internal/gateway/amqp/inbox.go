@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"sync"
-	"time"
 	"weak"
 
 	"github.com/fanfold/fanfold/internal/binread"
@@ -48,12 +47,12 @@ func (g *Gateway) inMemoryAt(name route.Name) *memoryQueue {
 	return g.mu.replies[name]
 }
 
-func (g *Gateway) pushHere(to route.Name, m *message.Message, body *sharedBody, delay time.Duration) outcome {
+func (g *Gateway) pushHere(to route.Name, m *message.Message, body *sharedBody) outcome {
 	q := g.inMemoryAt(to)
 	if q == nil {
 		return pushGone
 	}
-	result := q.push(m, body, delay)
+	result := q.push(m, body)
 	if result == pushed && q.owner.checkShare() {
 		return pushedBehind
 	}
@@ -68,7 +67,7 @@ type inbox struct {
 	body     weak.Pointer[sharedBody] // of the last message, which may come again for more queues
 }
 
-// inboxOf returns the inbox for a run, locked. Batches without a number share that of run 0.
+// inboxOf returns the inbox for a run, locked.
 func (g *Gateway) inboxOf(run uint64) *inbox {
 	g.mu.Lock()
 	in := g.mu.inboxes[run]
@@ -97,17 +96,6 @@ func (g *Gateway) answerNumbered(r *binread.Reader) []byte {
 	return in.outcomes
 }
 
-// answerPublish answers with a byte for each message: 1 if its queue has refused it.
-func (g *Gateway) answerPublish(r *binread.Reader) []byte {
-	in := g.inboxOf(0)
-	defer in.Unlock()
-	answer := g.pushBatch(in, r)
-	for i, o := range answer {
-		answer[i] = byteOf(outcome(o) == pushRefused)
-	}
-	return answer
-}
-
 func (g *Gateway) pushBatch(in *inbox, r *binread.Reader) (outcomes []byte) {
 	body := in.body.Value()
 	for len(r.Rest) > 0 {
@@ -116,7 +104,7 @@ func (g *Gateway) pushBatch(in *inbox, r *binread.Reader) (outcomes []byte) {
 		if died := r.Uint8(); died > 0 {
 			m.Died, m.OldDeaths = true, died-1
 		}
-		delay := time.Duration(r.Varint()) * time.Millisecond
+		r.Varint() // unused: see appendParcels
 		// Copies, so that one message does not keep the whole request in memory.
 		if err := m.Properties.Parse(append([]byte{}, r.Prefixed()...)); err != nil {
 			r.Fail(err)
@@ -126,7 +114,7 @@ func (g *Gateway) pushBatch(in *inbox, r *binread.Reader) (outcomes []byte) {
 		}
 		m.Body = body.bytes
 		if r.Err == nil {
-			outcomes = append(outcomes, byte(g.pushHere(to, m, body, delay)))
+			outcomes = append(outcomes, byte(g.pushHere(to, m, body)))
 		}
 	}
 	in.body = weak.Make(body)

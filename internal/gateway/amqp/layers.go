@@ -56,9 +56,9 @@ func (v *view) layersFor(ruled *Queue) (l setting.Layers) {
 	return l
 }
 
-// storing returns the change that stores layers, if there are any and the cluster can keep them.
-func (v *view) storing(key string, l setting.Layers, owners []queueapi.Owner) []queueapi.Change {
-	if len(l.Policy) == 0 || !v.defs.KeepsLayers() {
+// storing returns the change that stores layers, if there are any.
+func storing(key string, l setting.Layers, owners []queueapi.Owner) []queueapi.Change {
+	if len(l.Policy) == 0 {
 		return nil
 	}
 	return []queueapi.Change{{Key: key, Value: l.Value(), Owners: owners}}
@@ -67,11 +67,11 @@ func (v *view) storing(key string, l setting.Layers, owners []queueapi.Owner) []
 // firstLayers is storing for a queue that is created as the policies want it.
 func (v *view) firstLayers(ruled *Queue, group string) []queueapi.Change {
 	_, l := v.layersFor(ruled).Over(argumentConfigs(ruled.Unruled()))
-	return v.storing(layersKey(ruled, group), l, nil)
+	return storing(layersKey(ruled, group), l, nil)
 }
 
 // guessOwn returns the own configs of a queue that has no layers. Without an applied policy they are those that it has.
-// Otherwise an earlier feature level has written the policy's values over them. Then a config that still has such a
+// Otherwise release 0.4 has written the policy's values over them. Then a config that still has such a
 // value goes back to the declaration, and any other was set by hand. Where the policy stays as it is, so does that.
 func (g *Gateway) guessOwn(v *view, q, ruled *Queue, has map[string]string) (own map[string]string, waived []string) {
 	declared, given, next := argumentConfigs(q.Unruled()), argumentConfigs(q), argumentConfigs(ruled)

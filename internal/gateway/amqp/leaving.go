@@ -42,7 +42,7 @@ func (f *feed) countsInterruptions() bool {
 	defs := f.g.queues.Definitions()
 	known := f.counting.Load()
 	if known == nil || known.defs != defs {
-		counts := f.g.latest(f.queue).Rules.DeliveryLimit < 0 && f.g.queues.CountsInterruptions(f.queue.Entry.Key())
+		counts := f.g.latest(f.queue).Rules.DeliveryLimit < 0 && f.g.queues.Config(f.queue.Entry.Key()).DeliveryCountLimit > 0
 		known = &counting{defs, counts}
 		f.counting.Store(known)
 	}

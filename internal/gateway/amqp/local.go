@@ -80,7 +80,7 @@ const localChannel = 1
 func localMethod(m frame.Method) frame.Writer { return frame.Begin(nil, localChannel, m) }
 
 func (g *Gateway) withLocalClient(ctx context.Context, caller queueapi.Caller, virtualHost string, use func(*localClient) error) error {
-	if err := cmp.Or(g.queues.CanDefine(), g.checkHost(ctx, virtualHost)); err != nil {
+	if err := g.checkHost(ctx, virtualHost); err != nil {
 		return translate(err)
 	}
 	near, far := net.Pipe()

@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -73,7 +72,7 @@ func (c *conn) login() error {
 		return err
 	}
 	virtualHost, _, _ := a.Short(), a.Short(), a.Bits()
-	if err := cmp.Or(malformed(a.End()), c.g.queues.CanDefine()); err != nil {
+	if err := malformed(a.End()); err != nil {
 		return err
 	}
 	if err := c.g.checkHost(c.ctx, virtualHost); err != nil {

@@ -27,9 +27,8 @@ type memoryQueue struct {
 		ruled      *Queue // with its policies; nil: it gets none
 		ready      items
 		out        map[int64]*item // unacknowledged, by number
-		delayed    map[*item]*time.Timer
-		next       int64 // the number of the next message
-		readyBytes int64 // of the bodies of the ready ones
+		next       int64           // the number of the next message
+		readyBytes int64           // of the bodies of the ready ones
 		timer      *time.Timer
 		dead       []deadItem // to be passed on without mu
 		gone       bool
@@ -72,7 +71,7 @@ func (s *items) Pop() any {
 func (q *memoryQueue) isReply() bool { return isReplyName(q.queue.Name) }
 
 // push adds a message.
-func (q *memoryQueue) push(m *message.Message, body *sharedBody, delay time.Duration) outcome {
+func (q *memoryQueue) push(m *message.Message, body *sharedBody) outcome {
 	q.mu.Lock()
 	defer q.unlock()
 	r := q.ruled().Rules
@@ -87,20 +86,7 @@ func (q *memoryQueue) push(m *message.Message, body *sharedBody, delay time.Dura
 	}
 	it := &item{message: m, body: body, priority: min(m.Priority(), r.MaxPriority)}
 	q.owner.count(it, 1)
-	if delay <= 0 {
-		q.enqueue(it)
-		return pushed
-	}
-	if q.mu.delayed == nil {
-		q.mu.delayed = map[*item]*time.Timer{}
-	}
-	q.mu.delayed[it] = time.AfterFunc(delay, func() {
-		q.mu.Lock()
-		defer q.unlock()
-		if delete(q.mu.delayed, it); !q.mu.gone {
-			q.enqueue(it)
-		}
-	})
+	q.enqueue(it)
 	return pushed
 }
 
@@ -282,16 +268,12 @@ func (q *memoryQueue) discard() (messages int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	all := slices.AppendSeq(q.mu.ready, maps.Values(q.mu.out))
-	for it, t := range q.mu.delayed {
-		t.Stop()
-		all = append(all, it)
-	}
 	for _, it := range all {
 		q.owner.count(it, -1)
 	}
 	if q.mu.timer != nil {
 		q.mu.timer.Stop()
 	}
-	q.mu.gone, q.mu.ready, q.mu.readyBytes, q.mu.out, q.mu.delayed = true, nil, 0, nil, nil
+	q.mu.gone, q.mu.ready, q.mu.readyBytes, q.mu.out = true, nil, 0, nil
 	return int64(len(all))
 }

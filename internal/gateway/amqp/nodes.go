@@ -13,9 +13,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
-// DetailsLevel begins the descriptions of virtual hosts, and the question for the state of another node.
-const DetailsLevel = 11
-
 // NodeState is what a node says of itself. Nodes send it to each other as JSON.
 type NodeState struct {
 	Node         int32          `json:"node"`
@@ -31,7 +28,7 @@ type NodeState struct {
 // may describe the cluster.
 func (g *Gateway) NodeStates(ctx context.Context, c queueapi.Caller) []NodeState {
 	own := []NodeState{g.stateHere()}
-	if !g.queues.May(c, describeCluster) || g.queues.NeedsLevel(DetailsLevel) != nil {
+	if !g.queues.May(c, describeCluster) {
 		return own
 	}
 	ctx, cancel := context.WithTimeout(ctx, askWithin)

@@ -36,7 +36,6 @@ type post struct {
 	message   *message.Message
 	key       []byte            // of its record
 	headers   []queueapi.Header // of its record
-	delay     time.Duration     // in its queues
 	moreKeys  []string          // of CC and BCC, for delay queues
 	trail     []queueapi.Header // the __dlq headers of a dead letter
 	pass      queueapi.Pass
@@ -122,7 +121,7 @@ func (g *Gateway) dispatch(parcels []parcel, p *post, to []*Queue) []parcel {
 			if body == nil {
 				body = &sharedBody{bytes: p.message.Body}
 			}
-			switch g.pushHere(q.ID(), p.message, body, p.delay) {
+			switch g.pushHere(q.ID(), p.message, body) {
 			case pushRefused:
 				p.failed = true
 				g.metrics.failed.Add(1)
@@ -224,7 +223,7 @@ func (g *Gateway) store(box *outbox, batch []parcel, errs []error) {
 		if p.to.DelaysFor != nil {
 			messages[i].Headers = p.post.delayHeaders()
 		} else {
-			messages[i].Headers = queueHeaders(p.post.headers, priorityIn(p.to, m), g.ttlIn(p.to, m), p.post.delay)
+			messages[i].Headers = queueHeaders(p.post.headers, priorityIn(p.to, m), g.ttlIn(p.to, m))
 		}
 	}
 	for from := 0; ; {
@@ -338,7 +337,7 @@ func (g *Gateway) ttlIn(q *Queue, m *message.Message) time.Duration {
 }
 
 // queueHeaders adds the headers on which a queue acts.
-func queueHeaders(headers []queueapi.Header, priority uint8, ttl, delay time.Duration) []queueapi.Header {
+func queueHeaders(headers []queueapi.Header, priority uint8, ttl time.Duration) []queueapi.Header {
 	add := func(name string, n int64) {
 		headers = append(slices.Clip(headers), queueapi.Header{Key: []byte(name), Value: strconv.AppendInt(nil, n, 10)})
 	}
@@ -347,9 +346,6 @@ func queueHeaders(headers []queueapi.Header, priority uint8, ttl, delay time.Dur
 	}
 	if ttl >= 0 {
 		add(queuewire.HeaderTTL, ttl.Milliseconds())
-	}
-	if delay > 0 {
-		add("fanfold.deliver.after", delay.Milliseconds())
 	}
 	return headers
 }

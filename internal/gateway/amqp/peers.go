@@ -21,8 +21,6 @@ func (g *Gateway) answerPeer(request []byte, reply peercall.Reply) {
 	r := binread.Reader{Rest: request[1:], Short: peercall.ErrMalformed}
 	var answer []byte
 	switch peercall.Call(request[0]) {
-	case peercall.PublishInMemory:
-		answer = g.answerPublish(&r)
 	case peercall.PublishNumbered:
 		answer = g.answerNumbered(&r)
 	case peercall.ReadersBehind:
@@ -59,7 +57,6 @@ type use struct {
 	consumers, exclusive  int64
 	ready, unacknowledged int64         // in memory
 	idle                  time.Duration // since its last use; register.InUse: it has a worker of another protocol
-	removing              int64         // so many nodes have the mark of markRemoving
 }
 
 // useHere returns this node's use of a queue, or of a name of direct reply-to.
@@ -81,7 +78,6 @@ func (g *Gateway) useHere(name route.Name) use {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	u.removing = min(g.mu.removing[name], 1)
 	if g.mu.replies[name] != nil {
 		u.consumers = 1
 	}
@@ -98,7 +94,7 @@ func (g *Gateway) answerUse(r *binread.Reader) []byte {
 	b := []byte{byteOf(g.Serving() && g.open.Err() == nil)}
 	for len(r.Rest) > 0 {
 		u := g.useHere(readName(r))
-		for _, n := range [...]int64{u.consumers, u.exclusive, u.ready, u.unacknowledged, int64(u.idle), u.removing} {
+		for _, n := range [...]int64{u.consumers, u.exclusive, u.ready, u.unacknowledged, int64(u.idle), 0} { // release 0.5 reads six numbers
 			b = binary.AppendVarint(b, n)
 		}
 	}
@@ -139,11 +135,12 @@ func (g *Gateway) usesOf(ctx context.Context, queues []*Queue) ([]use, asked) {
 			all.first = false
 		}
 		for j := range uses {
-			more := use{r.Varint(), r.Varint(), r.Varint(), r.Varint(), time.Duration(r.Varint()), r.Varint()}
+			more := use{r.Varint(), r.Varint(), r.Varint(), r.Varint(), time.Duration(r.Varint())}
+			r.Varint() // unused: see answerUse
 			if u := uses[j]; r.Err == nil {
 				uses[j] = use{
 					u.consumers + more.consumers, u.exclusive + more.exclusive, u.ready + more.ready, u.unacknowledged + more.unacknowledged,
-					min(u.idle, more.idle), u.removing + more.removing,
+					min(u.idle, more.idle),
 				}
 			}
 		}

@@ -166,7 +166,7 @@ func (v *view) checkPolicyChange(c *PolicyChange, exists bool) error {
 }
 
 func (g *Gateway) beginPolicyChange(ctx context.Context, c queueapi.Caller) error {
-	if err := cmp.Or(g.queues.Allow(c, alterCluster), unmet(g.queues.NeedsLevel(queueapi.PoliciesLevel))); err != nil {
+	if err := g.queues.Allow(c, alterCluster); err != nil {
 		return translate(err)
 	}
 	return translate(g.queues.Recent(ctx))

@@ -143,7 +143,6 @@ func (ch *channel) accept(m *message.Message, mandatory bool) error {
 	}
 	if r.delayed {
 		p.moreKeys = r.moreKeys
-		p.delayInTargets(r.queues)
 	}
 	for _, source := range r.sources {
 		err := patiently(c.ctx, func() (err error) {
@@ -243,7 +242,7 @@ func (ch *channel) findRoute(m *message.Message, more []string) error {
 		return errorf(AccessRefused, "cannot publish to internal %s", x)
 	}
 	now := g.current()
-	routes, waits := g.routeNow(now, x, keys, m)
+	routes, waits := now.routeNow(x, keys, m)
 	r.queues, r.delayed = append(g.targets(now, c.virtualHost, routes.Queues), waits...), routes.Delayed
 	for _, name := range routes.Queues {
 		if m.Exchange == "" && !isReplyName(name) {

@@ -45,7 +45,7 @@ type following struct {
 func (g *Gateway) followPolicies(f *following) (done bool) {
 	var names []Name
 	v := g.current()
-	policyChanged := v.defs.KeepsLayers() && !f.seen.KeepsLayers() // then the queues under policies get their layers
+	policyChanged := f.seen == queueapi.Definitions{} // in the first round, queues from release 0.4 get their layers
 	for key := range v.defs.ChangedSince(f.seen) {
 		if name, ok := route.QueueOfKey(key); ok {
 			names = append(names, name)
@@ -158,7 +158,7 @@ func (g *Gateway) reconfiguration(v *view, name Name, changed bool) (r queueapi.
 	ruled, key := v.Ruled(q), layersKey(q, q.Entry.Group)
 	stored, _ := v.defs.Get(key)
 	before, next := setting.ParseLayers(stored.Value), v.layersFor(ruled)
-	if ruled == q && (!v.defs.KeepsLayers() || maps.Equal(before.Policy, next.Policy)) {
+	if ruled == q && maps.Equal(before.Policy, next.Policy) {
 		return r, r.TopicOps != nil
 	}
 	has, ops := q.Entry.Configs, &r.Ops
@@ -169,7 +169,7 @@ func (g *Gateway) reconfiguration(v *view, name Name, changed bool) (r queueapi.
 	next.Waived = slices.DeleteFunc(before.Waived, func(name string) bool { return before.Policy[name] != next.Policy[name] })
 	if stored.Version == 0 {
 		own, next.Waived = g.guessOwn(v, q, ruled, has)
-		if changed && v.defs.KeepsLayers() && len(q.Applied) == 0 { // nothing was set against a policy that the queue never had
+		if changed && len(q.Applied) == 0 { // nothing was set against a policy that the queue never had
 			next.Waived = nil
 		}
 	}
@@ -181,7 +181,7 @@ func (g *Gateway) reconfiguration(v *view, name Name, changed bool) (r queueapi.
 		{Key: q.DefinitionKey(), Value: ruled.DefinitionValue(), Owners: old.Owners, Checked: true, Version: old.Version},
 		{Key: key, Remove: true, Checked: true, Version: stored.Version},
 	}
-	r.Layers = v.storing(key, next, old.Owners)
+	r.Layers = storing(key, next, old.Owners)
 	return r, true
 }
 

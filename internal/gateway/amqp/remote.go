@@ -76,18 +76,12 @@ func (g *Gateway) sendBatch(node int32, batch []parcel) (outcomes []byte, err er
 	if silent && !g.queues.Alive(node) && g.queues.HearsMajority() {
 		return nil, peercall.ErrNoAnswer
 	}
-	request, numbered := []byte{byte(peercall.PublishInMemory)}, g.queues.FencesMemory()
-	if numbered {
-		request = binary.AppendUvarint(binary.AppendUvarint([]byte{byte(peercall.PublishNumbered)}, r.run), number)
-	}
+	request := binary.AppendUvarint(binary.AppendUvarint([]byte{byte(peercall.PublishNumbered)}, r.run), number)
 	request = appendParcels(request, batch)
 	ctx, cancel := g.patienceWith(node)
 	defer cancel()
 	for {
 		outcomes, err = g.queues.AskGateway(ctx, node, request)
-		if err != nil && !numbered && !peercall.NotDone(err) {
-			<-ctx.Done() // a repetition might arrive twice, and fence must know whether the node has died
-		}
 		if err == nil {
 			return outcomes, nil
 		}
@@ -130,7 +124,8 @@ func appendParcels(b []byte, parcels []parcel) []byte {
 		m := p.post.message
 		properties = m.Properties.Append(properties[:0])
 		b = appendBytes(appendBytes(appendName(b, p.to.ID()), m.Exchange), m.Key)
-		b = binary.AppendVarint(append(b, byteOf(m.Died)+m.OldDeaths), p.post.delay.Milliseconds())
+		b = append(b, byteOf(m.Died)+m.OldDeaths)
+		b = binary.AppendVarint(b, 0) // nodes of release 0.5 read a delay here
 		b = appendBytes(appendBytes(b, properties), m.Body)
 	}
 	return b

@@ -13,7 +13,7 @@ import (
 
 // started returns a function that reports whether the running time of a held message has begun. The caller holds mu.
 func (f *feed) started() func(hold) bool {
-	if f.g.queues.Config(f.queue.Entry.Key()).MaxRunningMillis == 0 { // older leaders may not know the verdict then
+	if f.g.queues.Config(f.queue.Entry.Key()).MaxRunningMillis == 0 {
 		return func(hold) bool { return false }
 	}
 	oldest := map[*conn]channelTag{}

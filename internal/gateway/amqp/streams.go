@@ -74,8 +74,8 @@ func (g *Gateway) declareStream(ctx context.Context, c queueapi.Caller, v *view,
 	case has != nil:
 		return false, cmp.Or(unmet(has.Equivalent(q)), invalid)
 	}
-	if err := cmp.Or(invalid, unmet(g.queues.NeedsLevel(queueapi.StreamsLevel))); err != nil {
-		return false, err
+	if invalid != nil {
+		return false, invalid
 	}
 	q.Topic = v.defs.Free(queueapi.Name(q.ID())).Topic
 	n := queueapi.NewStream{Topic: q.Topic, Existing: v.defs.Topic(q.Topic)}
@@ -157,7 +157,7 @@ func (g *Gateway) removeStream(ctx context.Context, c queueapi.Caller, q *Queue,
 func (ch *channel) queueToConsume(name route.Name, arguments Table) (*Queue, error) {
 	c, g := ch.c, ch.c.g
 	_, byOffset := arguments[streamOffset]
-	if byOffset && g.queues.NeedsLevel(queueapi.StreamsLevel) == nil && g.queues.May(c.caller, g.needOf(queueapi.OpRead, name)) {
+	if byOffset && g.queues.May(c.caller, g.needOf(queueapi.OpRead, name)) {
 		q, err := g.findQueue(c.ctx, name)
 		if err != nil {
 			return nil, err

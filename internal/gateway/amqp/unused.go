@@ -81,43 +81,9 @@ func (g *Gateway) keep(ctx context.Context, q *Queue) error {
 
 // keepStored returns nil if no deletion can miss a use that this node has noted.
 func (g *Gateway) keepStored(ctx context.Context, q *Queue) error {
-	err := g.awaitRemoving(ctx, q)
-	if err == nil {
-		err = g.queues.Keep(ctx, q.Entry)
-	}
+	err := g.queues.Keep(ctx, q.Entry)
 	if kindOf(err) == queueapi.NotFound {
 		return missing("queue", q.VirtualHost, q.Name)
 	}
 	return err
-}
-
-// markRemoving stands in for closing below feature level 8, where a queue has no entry. Nodes of older
-// releases set and read the same mark.
-func (g *Gateway) markRemoving(q *Queue) (unmark func()) {
-	if q.Entry.Version != 0 {
-		return func() {}
-	}
-	add := func(n int64) {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.mu.removing[q.ID()] += n; g.mu.removing[q.ID()] == 0 {
-			delete(g.mu.removing, q.ID())
-		}
-	}
-	add(1)
-	return func() { add(-1) }
-}
-
-// awaitRemoving waits while a node has the mark of markRemoving.
-func (g *Gateway) awaitRemoving(ctx context.Context, q *Queue) error {
-	for n, until := 0, time.Now().Add(answerWithin); q.Entry.Version == 0; n++ {
-		if uses, _ := g.usesOf(ctx, []*Queue{q}); uses[0].removing == 0 {
-			break
-		}
-		if time.Now().After(until) || !wait.For(ctx, roundBackoff.Pause(n)) {
-			return errorf(InternalError, "%s was not used, and its deletion has not ended after %v; try again", q, answerWithin)
-		}
-		g.touch(q)
-	}
-	return nil
 }

@@ -76,7 +76,7 @@ func (v *view) stored(name route.Name) *Queue {
 	if declared != nil && !declared.Exclusive && e.Works() && e.Topic != declared.Topic { // a later topic has taken the plain name
 		e = cmp.Or(v.defs.Queue(queueapi.Queue{Topic: declared.Topic, Group: declared.Topic}), e)
 	}
-	// Below feature level 8, some nodes would not route to topic~group.
+	// Until the backfill has given it an entry, it is only a guess that topic~group is a queue.
 	if name.Name == "" || !e.Works() || e.Group != e.Topic && e.Version == 0 {
 		return nil
 	}

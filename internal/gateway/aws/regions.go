@@ -2,9 +2,6 @@ package aws
 
 import "strings"
 
-// RegionsLevel is the feature level from which regions can be kept apart.
-const RegionsLevel = 9
-
 // HomeRegion is the region whose queues and topics are stored under their own names. Those of other
 // regions have a full name, which begins with the region. If it is empty, all regions share one set.
 type HomeRegion string
@@ -55,15 +52,4 @@ func (r *Request) InRegion(fullName string) (name string, ok bool) {
 func (r *Request) ARN(service, fullName string) string {
 	region, name := r.Home().Split(fullName, r.Region)
 	return ARN{service, region, Account, name}.String()
-}
-
-// checkRegions returns an error while some node may not keep regions apart.
-func (s *Server) checkRegions() error {
-	if s.cfg.Home == "" {
-		return nil
-	}
-	if err := s.cfg.Queues.NeedsLevel(RegionsLevel); err != nil {
-		return ServiceUnavailable.Errorf("sqs.home.region is set: %v", err)
-	}
-	return nil
 }

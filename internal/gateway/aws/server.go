@@ -206,9 +206,6 @@ var takesPolicies = map[string]bool{
 
 // run calls an action, and puts the envelope around its result.
 func (r *Request) run(service *Service, action *Action) error {
-	if err := r.server.checkRegions(); err != nil {
-		return err
-	}
 	if takesPolicies[r.Action] && len(r.body.Bytes) > gateway.SmallBody {
 		room, err := r.server.cfg.Queues.Memory.Decoded.Take(r.Context(), "", queueapi.JSONCost*len(r.body.Bytes))
 		if err != nil {

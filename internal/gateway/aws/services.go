@@ -1,7 +1,6 @@
 package aws
 
 import (
-	"cmp"
 	"io"
 	"net/http"
 )
@@ -54,10 +53,6 @@ func getCallerIdentity(r *Request) error {
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) bool {
 	if r.URL.Path != "/health" || r.URL.RawQuery != "" || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
-	}
-	if err := cmp.Or(s.cfg.Queues.CanDefine(), s.checkRegions()); err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		return true
 	}
 	_, _ = io.WriteString(w, "OK\n") // the client has left
 	return true

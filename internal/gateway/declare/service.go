@@ -131,10 +131,6 @@ func (s *Service) inRegion(c queueapi.Caller, region string, declare func(aws.Lo
 		return none, errors.New("SQS and SNS are off on this node; start it with --sqs")
 	case region != "" && !aws.IsRegion(region):
 		return none, errors.New("region: write it as us-east-1")
-	case s.AWS.Home != "":
-		if err := s.Queues.NeedsLevel(aws.RegionsLevel); err != nil {
-			return none, err
-		}
 	}
 	l := s.AWS
 	l.Caller, l.Region = c, region

@@ -17,9 +17,6 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Level is the feature level from which the metadata remembers files.
-const Level = 10
-
 // The keys of definitions.
 const (
 	appliedPrefix = "declared/applied/" // and the hash of a file; the value is a time
@@ -40,7 +37,7 @@ func (s *Service) remember(ctx context.Context, c queueapi.Caller, hash string) 
 	if b, err := hex.DecodeString(hash); err != nil || len(b) != sha256.Size {
 		return errors.New("the hash of a file is SHA-256, in hexadecimal")
 	}
-	if s.wasApplied(hash) || s.Image().FeatureLevel() < Level || !s.Queues.May(c, alterCluster) {
+	if s.wasApplied(hash) || !s.Queues.May(c, alterCluster) {
 		return nil
 	}
 	_, err := s.Queues.Define(ctx, c, []queueapi.Need{alterCluster},
@@ -66,9 +63,6 @@ func (s *Service) IsNew() bool {
 
 // Once applies a file, unless the cluster has ever done that. If several nodes call it, one applies and the others wait.
 func (s *Service) Once(ctx context.Context, p *apply.Planner, w *declared.Wanted, log *slog.Logger) error {
-	if err := s.Queues.NeedsLevel(Level); err != nil {
-		return err
-	}
 	for !s.wasApplied(w.Hash) {
 		if turn := s.takeTurn(ctx, w.Hash); turn != 0 {
 			return s.applyInTurn(ctx, turn, p, w, log)

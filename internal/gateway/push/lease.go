@@ -24,8 +24,6 @@ const (
 	withoutRenewal = 20 * time.Second
 	// settleWithin limits the last call for a job while the node stops.
 	settleWithin = time.Second
-	// mostParked is how many parked jobs stop the takes.
-	mostParked = 100
 )
 
 // limits are the times that a request has.
@@ -56,7 +54,7 @@ func (l limits) endAtMaxRunning(ctx context.Context) (context.Context, context.C
 }
 
 // work posts one job, and settles it.
-func (w *Worker) work(taking, posting context.Context, j *heldJob, request *flow.Request, limits limits) {
+func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request, limits limits) {
 	receipts := []string{j.Receipt}
 	leaseEnd := time.Now().Add(limits.lease())
 	held, stopChecks := w.watch(posting, receipts, leaseEnd)
@@ -73,7 +71,7 @@ func (w *Worker) work(taking, posting context.Context, j *heldJob, request *flow
 	case cause != nil && result.Verdict != queueapi.Ack && result.Kind != flow.Refused:
 		result = Result{Kind: flow.CutOff, Outcome: queueapi.Outcome{Verdict: queueapi.Abandon, Time: lockUntil(leaseEnd)}}
 	}
-	w.finish(taking, posting, receipts, w.end(request, result), limits)
+	w.finish(posting, receipts, w.end(request, result), limits)
 }
 
 func lockUntil(end time.Time) time.Duration { return max(time.Until(end), time.Millisecond) }
@@ -104,16 +102,7 @@ func (w *Worker) watch(ctx context.Context, receipts []string, leaseEnd time.Tim
 }
 
 // finish settles jobs, and tries for as long as their lease may last. If it fails, the lease runs out.
-func (w *Worker) finish(taking, posting context.Context, receipts []string, o queueapi.Outcome, limits limits) {
-	if w.Queues.CanSnooze() != nil {
-		switch o.Verdict {
-		case queueapi.Abandon:
-			return
-		case queueapi.Snooze, queueapi.Postpone:
-			w.park(taking, receipts, o.Time)
-			o = queueapi.Outcome{Verdict: queueapi.Return}
-		}
-	}
+func (w *Worker) finish(posting context.Context, receipts []string, o queueapi.Outcome, limits limits) {
 	for end := time.Now().Add(limits.lease()); posting.Err() == nil; wait.For(posting, settleWithin) {
 		if !is(w.settle(posting, receipts, o), queueapi.Unavailable) || time.Now().After(end) {
 			return
@@ -122,21 +111,6 @@ func (w *Worker) finish(taking, posting context.Context, receipts []string, o qu
 	ctx, cancel := context.WithTimeout(context.Background(), settleWithin)
 	defer cancel()
 	_ = w.settle(ctx, receipts, o)
-}
-
-// park stands in for a snooze while some nodes run an older release: it keeps jobs locked for the delay. A pause of
-// the queue ends that, so that they can be purged.
-func (w *Worker) park(ctx context.Context, receipts []string, delay time.Duration) {
-	defer signal(w.changed)
-	w.parked.Add(int64(len(receipts)))
-	defer w.parked.Add(-int64(len(receipts)))
-	resumes := w.resumes.Load()
-	for end := time.Now().Add(delay); time.Now().Before(end) && w.resumes.Load() == resumes && !w.Queues.Config(w.Queue).Paused; {
-		err := w.settle(ctx, receipts, queueapi.Outcome{Verdict: queueapi.Extend, Time: 3 * leaseMargin})
-		if !wait.For(ctx, min(time.Until(end), checkEvery)) || err != nil {
-			return
-		}
-	}
 }
 
 func (w *Worker) settle(ctx context.Context, receipts []string, o queueapi.Outcome) error {

@@ -51,11 +51,11 @@ type Pusher struct {
 // endpoint is a queue that this node serves.
 type endpoint struct {
 	*Worker
-	target  *queueapi.PushTarget // as Run has seen it last
-	paused  bool                 // likewise
-	stop    context.CancelFunc
-	resumed chan struct{} // capacity 1: its waits are to end
-	gone    goneState
+	target       *queueapi.PushTarget // as Run has seen it last
+	paused       bool                 // likewise
+	stop         context.CancelFunc
+	resumed      chan struct{} // capacity 1: its waits are to end
+	changingGone chan struct{} // capacity 1: a lock that is held while the definition in gone.go is written
 
 	last, lastFailure atomic.Pointer[answer]
 }
@@ -201,9 +201,7 @@ func (e *endpoint) followResumes(ctx context.Context) {
 		default:
 		}
 		e.forgetFailures()
-		if e.Queues.CanSnooze() == nil {
-			repeat(ctx, func() error { return e.Queues.EndWaits(ctx, e.Caller, e.Queue) })
-		}
+		repeat(ctx, func() error { return e.Queues.EndWaits(ctx, e.Caller, e.Queue) })
 	}
 }
 
@@ -222,7 +220,7 @@ func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint
 	caller := queueapi.Itself("push")
 	node, _ := p.queues.ThisRun()
 	caller.Agent = fmt.Sprint("node-", node)
-	e.gone.changing = make(chan struct{}, 1)
+	e.changingGone = make(chan struct{}, 1)
 	e.last.Store(&answer{})
 	e.lastFailure.Store(&answer{})
 	e.Worker = NewWorker(WorkerConfig{

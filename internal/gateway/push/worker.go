@@ -55,8 +55,6 @@ type Worker struct {
 	}
 	changed chan struct{} // capacity 1: there may be room for a request
 	tasks   sync.WaitGroup
-	parked  atomic.Int64 // jobs: see park
-	resumes atomic.Int64
 
 	owner       budget.Owner // of its room in the node's memory; only for Run
 	jobCost     int64        // likewise; of the largest job of the last take
@@ -113,16 +111,12 @@ func (w *Worker) Run(taking, posting context.Context) {
 
 // room returns how many jobs to take, and at how many to look before. If none, it is worth asking again after pause.
 func (w *Worker) room() (jobs, look int, pause time.Duration) {
-	if w.parked.Load() >= mostParked {
-		return 0, 0, time.Second
-	}
 	c := w.Queues.Config(w.Queue)
 	cfg := flow.Config{Most: w.Most(), Grace: units.Millis(c.PushGraceMillis)}
 	if c.Rate.Jobs > 0 {
 		cfg.Spacing = c.Rate.Per / time.Duration(c.Rate.Jobs)
 	}
 	cfg.HasRate = c.Rate.Jobs > 0 || c.KeyRate.Jobs > 0
-	cfg.NoLooks = w.Queues.CanSnooze() != nil
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.flow.Config = cfg
@@ -166,7 +160,7 @@ func (w *Worker) start(taking, posting context.Context, jobs []heldJob, limits l
 		switch j := jobs[i]; {
 		case choice.Request != nil:
 			w.Queues.ChargeWork(w.Definition, &j.Job)
-			w.tasks.Go(func() { w.work(taking, posting, &j, choice.Request, limits) })
+			w.tasks.Go(func() { w.work(posting, &j, choice.Request, limits) })
 		case choice.Delay == 0:
 			unneeded = append(unneeded, j)
 		default:
@@ -175,7 +169,7 @@ func (w *Worker) start(taking, posting context.Context, jobs []heldJob, limits l
 		}
 	}
 	for how, receipts := range skipped {
-		w.tasks.Go(func() { w.finish(taking, posting, receipts, outcomeOf(how), limits) })
+		w.tasks.Go(func() { w.finish(posting, receipts, outcomeOf(how), limits) })
 	}
 	w.giveBack(taking, unneeded)
 }
@@ -226,7 +220,6 @@ func outcomeOf(w flow.Wait) queueapi.Outcome {
 // forgetFailures ends the waits that the Worker keeps itself.
 func (w *Worker) forgetFailures() {
 	defer signal(w.changed)
-	w.resumes.Add(1)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.flow.Resume()

@@ -38,16 +38,9 @@ func sameToken(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), 
 
 func (g *Gateway) baseURL(s *subscription) string { return cmp.Or(g.PublicURL, s.BaseURL) }
 
-// plainLinksLevel is the feature level from which all nodes serve links without a Version, as AWS's are.
-const plainLinksLevel = 9
-
 // link returns the URL of an action. All characters of the parameters are allowed in a query.
 func (g *Gateway) link(s *subscription, action, parameters string) string {
-	version := ""
-	if g.Queues.NeedsLevel(plainLinksLevel) != nil { // the link may reach a node of an older release
-		version = "&Version=2010-03-31"
-	}
-	return g.baseURL(s) + "/?Action=" + action + version + "&" + parameters
+	return g.baseURL(s) + "/?Action=" + action + "&" + parameters
 }
 
 func (g *Gateway) unsubscribeURL(t *topic, s *subscription) string {

@@ -39,9 +39,6 @@ func (t *topic) queueConfigs() map[string]string {
 	return map[string]string{setting.Order: "key", setting.DedupWindow: strconv.FormatInt(dedupWindow.Milliseconds(), 10), setting.DedupScope: scope}
 }
 
-// ownNumbersLevel is the feature level from which all nodes know topic.FirstSequence.
-const ownNumbersLevel = 9
-
 // number gives a message the ids that follow from its place in the topic's queue. A duplicate gets those of the first.
 func (m *message) number(t *topic, offset int64) {
 	m.sequence = fmt.Sprintf("1%019d", t.FirstSequence+offset)

@@ -91,7 +91,7 @@ func (g *Gateway) postAll(ctx context.Context, name, id string) {
 			return push.Result{Outcome: g.postOne(ctx, name, id, j)}
 		},
 		Idle: func(ctx context.Context, err error) {
-			if err == nil || kindOf(err) == queueapi.Denied || kindOf(err) == queueapi.NotFound { // below feature level 8, a removal may end after the group
+			if err == nil || kindOf(err) == queueapi.Denied || kindOf(err) == queueapi.NotFound { // release 0.3 may have left a subscription without its group
 				err = cmp.Or(g.removeIfExpired(ctx, name, id), err)
 			}
 			if err != nil && ctx.Err() == nil && kindOf(err) != queueapi.NotFound {

@@ -152,8 +152,8 @@ func (g *Gateway) addSubscription(r *aws.Request, t *topic) (*subscription, erro
 		s.awaitConfirmation(pending)
 	}
 	err = g.writeSubscription(r, needs, t, s)
-	if kindOf(err) == queueapi.NotFound && s.isHTTP() { // the topic was just deleted; below feature level 8 the queue is made by then
-		err = cmp.Or(g.deleteQueue(r.Context(), g.Queues.Definitions().Queue(ownQueue(s.names()))), errNoTopic)
+	if kindOf(err) == queueapi.NotFound && s.isHTTP() { // the topic was just deleted
+		err = errNoTopic
 	}
 	return s, err
 }
@@ -166,7 +166,7 @@ func (g *Gateway) takesOver(c queueapi.Caller, s *subscription) bool {
 	}
 	stored, _ := g.Queues.Definitions().Get(s.key)
 	next := g.Queues.RunAs(c)
-	isOwner := next == nil || stored.RunAs != nil && stored.RunAs.Principal == next.Principal
+	isOwner := stored.RunAs != nil && stored.RunAs.Principal == next.Principal
 	return s.isHTTP() && !isOwner && g.Queues.May(c, s.changeNeed(c))
 }
 

@@ -95,7 +95,7 @@ func (g *Gateway) createTopic(r *aws.Request) error {
 		} else if !errors.Is(err, errNoTopic) {
 			return err
 		}
-		if isFIFO(t.name()) && g.Queues.NeedsLevel(ownNumbersLevel) == nil {
+		if isFIFO(t.name()) {
 			t.FirstSequence = time.Now().UnixNano() // so they also grow if the topic is created again
 		}
 		return g.writeTopic(r, queueapi.OpCreate, t)

@@ -129,9 +129,6 @@ func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
 // Find returns the queue with a name, or [ErrNoQueue]. It checks no rights.
 func (g *Gateway) Find(ctx context.Context, name string) (*Queue, error) {
-	if err := g.queues.CanDefine(); err != nil {
-		return nil, err
-	}
 	if q := g.lookUp(name); q != nil {
 		return q, nil
 	}

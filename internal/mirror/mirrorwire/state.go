@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// Level is the feature level that begins mirrors.
-const Level = 12
-
 // StatePrefix begins the key of the definition that has a topic's State. The topic's name follows.
 const StatePrefix = "mirror/state/"
 

@@ -47,11 +47,10 @@ type LeaderReading struct {
 	Work                Work
 
 	Ready, Locked, Delayed int64
-	Blocked                int64   // behind a record with their key, or behind an open transaction
-	Limited                int64   // the part of Ready that waits for a limit
-	Unread                 int64   // the part of Ready that may turn out to be delayed or blocked
-	Renewed                int64   // the part of Locked whose locks were renewed
-	Running                float64 // total seconds for which the locked records have been locked
+	Blocked                int64 // behind a record with their key, or behind an open transaction
+	Limited                int64 // the part of Ready that waits for a limit
+	Unread                 int64 // the part of Ready that may turn out to be delayed or blocked
+	Renewed                int64 // the part of Locked whose locks were renewed
 	Oldest                 time.Time
 	Busy                   []uint64 // the members that have records, as hashes of their ids
 
@@ -62,7 +61,7 @@ type LeaderReading struct {
 	// Gateways has the entry of Busy for each of these leases that stands for AMQP's consumers.
 	Gateways []uint64 `json:",omitempty"`
 
-	// Timed says that the node measures service times. Older versions do not.
+	// Timed is always true. Nodes of release 0.5 ignore Served and Serving without it.
 	Timed   bool
 	Served  share.Served  `json:",omitzero"` // since the node started
 	Serving share.Serving `json:",omitzero"`
@@ -198,9 +197,6 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 	busy, leaders := map[uint64]bool{}, make(map[int32]LeaderReading, len(r.Leaders))
 	unread := int64(0)
 	for _, l := range r.Leaders {
-		if !l.Timed {
-			l.Served, l.Serving = l.Work.served(), share.Serving{Jobs: l.Locked, Seconds: l.Running}
-		}
 		leaders[l.Node] = l
 		s.Ready += l.Ready - l.Limited
 		s.Limited += l.Limited

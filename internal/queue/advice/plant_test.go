@@ -161,6 +161,7 @@ func (p *plant) release(consumer int) {
 // read is what brokers would tell.
 func (p *plant) read() *Reading {
 	l := p.count
+	l.Served = l.Work.served()
 	l.Ready = int64(len(p.waiting))
 	oldest := p.now
 	if len(p.waiting) > 0 {
@@ -170,7 +171,8 @@ func (p *plant) read() *Reading {
 		if !j.rests {
 			oldest = min(oldest, j.came)
 			l.Locked++
-			l.Running += p.now - j.began
+			l.Serving.Jobs++
+			l.Serving.Seconds += p.now - j.began
 		}
 	}
 	if l.Ready+l.Locked > 0 {

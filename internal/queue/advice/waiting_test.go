@@ -14,6 +14,8 @@ func watch(consumers int, at func(second int64, consumers int) (end int64, l Lea
 		end, l := at(second, consumers)
 		l.Ended = l.Done
 		l.Work.Add(l.Done, seconds(1))
+		l.Served = l.Work.served()
+		l.Serving.Jobs = l.Locked
 		last = t.Add(m.Read(&Reading{
 			At: epoch.Add(seconds(float64(second))), Consumers: consumers, Leaders: []LeaderReading{l},
 			Partitions: []PartitionReading{{Topic: "jobs", End: end, Committed: -1, Lag: -1}},

@@ -16,7 +16,7 @@ import (
 func holding(second float64, consumers, each int64) *Reading {
 	gateway := []uint64{1}
 	r := &Reading{At: epoch.Add(seconds(second)), Leaders: []LeaderReading{
-		{Timed: true, Locked: consumers * each, Renewed: consumers * each, Leases: 1, Busy: gateway, Gateways: gateway},
+		{Locked: consumers * each, Renewed: consumers * each, Leases: 1, Busy: gateway, Gateways: gateway},
 	}}
 	for i := range consumers {
 		r.Workers = append(r.Workers, queuewire.Worker{ID: fmt.Sprint(i), Protocol: queuewire.AMQP, Held: each, BusySeconds: second, RunningSeconds: second})
@@ -55,7 +55,7 @@ func TestUnheardWorkersAreNotAbsent(t *testing.T) {
 
 func TestOneHangingJobCostsOneConsumer(t *testing.T) {
 	a, most := watch(4, func(s int64, _ int) (int64, LeaderReading) {
-		return 3 * s, LeaderReading{Done: 3 * s, Ready: 2, Locked: 4, Running: 36_000 + float64(s), Busy: []uint64{1, 2, 3, 4}}
+		return 3 * s, LeaderReading{Done: 3 * s, Ready: 2, Locked: 4, Serving: share.Serving{Seconds: 36_000 + float64(s)}, Busy: []uint64{1, 2, 3, 4}}
 	})
 	if most > 6 || a.Needed < 4 || !strings.Contains(a.Text, "some may hang") {
 		t.Errorf("up to %d consumers: %+v", most, a)
@@ -80,7 +80,7 @@ func TestAutoAckShowsItsSpeedInABacklog(t *testing.T) {
 	var r run
 	for s := int64(0); s < 300; s += readEvery {
 		r.advice = r.tracker.Add(r.meter.Read(&Reading{
-			At: epoch.Add(seconds(float64(s))), Leaders: []LeaderReading{{Timed: true, Done: s, Ended: s, Ready: 2 * s}},
+			At: epoch.Add(seconds(float64(s))), Leaders: []LeaderReading{{Done: s, Ended: s, Ready: 2 * s}},
 			Partitions: []PartitionReading{{End: 3 * s, Committed: -1}},
 			Workers:    []queuewire.Worker{{Protocol: queuewire.AMQP, AutoAck: true, Finished: s}},
 		}))

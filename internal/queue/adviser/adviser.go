@@ -61,7 +61,6 @@ type Service interface {
 	Effective(q queuewire.Queue, own map[string]string) *configs.GroupConfig
 	Workers(context.Context, []register.Queue) register.Roll
 	LoadIfBegun(context.Context, share.Key) (begun bool, err error)
-	HasEntries() bool
 	OtherNodes() []int32
 }
 

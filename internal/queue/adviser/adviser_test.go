@@ -76,8 +76,8 @@ func TestAdviceOfAnotherNode(t *testing.T) {
 		t.Errorf("a group that does not exist: %v", err)
 	}
 	peers.answer = func([]byte) ([]byte, error) { return nil, peercall.ErrMalformed }
-	if _, err := a.Advice(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "node 2 coordinates the group") || !strings.Contains(err.Error(), "older version") {
-		t.Errorf("an older node: %v", err)
+	if _, err := a.Advice(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "node 2 coordinates the group") || !strings.Contains(err.Error(), "gives no advice") {
+		t.Errorf("a node that refuses the call: %v", err)
 	}
 }
 

@@ -43,7 +43,7 @@ func (a *Adviser) Advice(ctx context.Context, id string) ([]byte, error) {
 	case errors.Is(err, peercall.ErrNoAnswer):
 		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and does not answer", leader))
 	case err != nil:
-		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and gives no advice (%v); it may run an older version", leader, err))
+		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and gives no advice: %v", leader, err))
 	}
 	return peercall.Decode(b)
 }

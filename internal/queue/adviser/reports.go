@@ -61,7 +61,7 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 			TimedOut: stats.TimedOut,
 			Ended:    stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut + stats.Overran + stats.Snoozes,
 			Work:     advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
-			Ready:    stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest, Running: stats.Running,
+			Ready:    stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest,
 			Blocked: stats.Blocked, Limited: stats.Limited, Unread: stats.Unread, Renewed: stats.Renewed, Leases: stats.Leases, Leasing: stats.Leasing,
 			Gateways: stats.Gateways, Timed: true, Served: stats.Served, Serving: stats.Serving,
 		}}
@@ -146,7 +146,7 @@ func (r *adviceRound) leaders(u *group.Usage, g *advised) (readings []advice.Lea
 			case leader < 0:
 				missing = fmt.Sprintf("partition %d of %s has no leader", p, t.Name)
 			case r.silent[leader]:
-				missing = fmt.Sprintf("node %d does not tell what it knows of partition %d of %s; it may run an older version", leader, p, t.Name)
+				missing = fmt.Sprintf("node %d does not tell what it knows of partition %d of %s", leader, p, t.Name)
 			case report == nil || !slices.Contains(report.Partitions, p):
 				unknown = append(unknown, namedPartition{t.Name, p})
 			}
@@ -188,7 +188,6 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	sum.Unread += l.Unread
 	sum.Limited += l.Limited
 	sum.Renewed += l.Renewed
-	sum.Running += l.Running
 	sum.Leases += l.Leases
 	sum.Leasing = sum.Leasing || l.Leasing
 	if sum.Oldest.IsZero() || !l.Oldest.IsZero() && l.Oldest.Before(sum.Oldest) {

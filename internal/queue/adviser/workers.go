@@ -64,18 +64,16 @@ func appendQueues(queues []register.Queue, u *group.Usage) []register.Queue {
 // addWorkers adds a share group's workers to a reading that has its leaders.
 func (r *adviceRound) addWorkers(reading *advice.Reading, u *group.Usage, g *advised) {
 	reading.Workers = nonMembers(r.roll, appendQueues(nil, u))
-	amqp := slices.ContainsFunc(reading.Workers, func(w register.Worker) bool { return w.Protocol == queuewire.AMQP })
 	leases := len(reading.Workers) > 0
 	for i := range reading.Leaders {
 		l := &reading.Leaders[i]
-		amqp, leases = amqp || len(l.Gateways) > 0, leases || l.Leasing || l.Leases > 0
+		leases = leases || l.Leasing || l.Leases > 0
 	}
 	if len(r.roll.Unheard) == 0 {
 		g.onlyMembers = !leases
 		return
 	}
-	// Below feature level 8 no other node is asked. The leaders still count the takes of HTTP and SQS.
-	if amqp || r.service.HasEntries() && (leases || !g.onlyMembers) {
+	if leases || !g.onlyMembers {
 		reading.Missing, reading.Uncounted = unheardText(r.roll), true
 	}
 }
@@ -107,5 +105,5 @@ func nonMembers(roll register.Roll, queues []register.Queue) (workers []register
 }
 
 func unheardText(roll register.Roll) string {
-	return fmt.Sprintf("node %d does not report its workers; it is down, or an upgrade is not finished", roll.Unheard[0])
+	return fmt.Sprintf("node %d does not report its workers; it may be down", roll.Unheard[0])
 }

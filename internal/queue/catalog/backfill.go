@@ -13,7 +13,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// Queues from before feature level 8 are a topic, configs of a group, and what its coordinator knows.
+// Queues from release 0.3 or earlier have no entries. Each is a topic, the configs of a group, and what the group's
+// coordinator knows. After an upgrade, the backfill gives them entries in the background.
 
 // AwaitsBackfill reports whether a group may have such queues without entries.
 func AwaitsBackfill(image *cluster.Image, group string) bool {
@@ -21,8 +22,7 @@ func AwaitsBackfill(image *cluster.Image, group string) bool {
 		return false
 	}
 	offsets := image.Topic(node.OffsetsTopic)
-	return image.FeatureLevel() < cluster.QueueEntriesLevel || offsets == nil ||
-		slices.Contains(image.QueueBackfill(), int32(shard.PartitionOf(group, len(offsets.Partitions))))
+	return offsets == nil || slices.Contains(image.QueueBackfill(), int32(shard.PartitionOf(group, len(offsets.Partitions))))
 }
 
 // wasMade reports whether a group has the config that the creation of each queue has set.

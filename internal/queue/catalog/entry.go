@@ -32,8 +32,8 @@ func (e Entry) OnLaterTopic() bool { return e.Works() && !e.onFirstTopic() }
 // HasOwnTopic reports whether the topic was made only to store this queue's jobs.
 func (e Entry) HasOwnTopic() bool { return e.onFirstTopic() && e.OwnsTopic }
 
-// MayLackDefinition reports whether a queue can be without the definition of the gateway that has made it. Below
-// feature level 8 that was written in a later step, and it is deleted with the topic.
+// MayLackDefinition reports whether a queue can be without the definition of the gateway that has made it. Release 0.3
+// wrote the definition in a later step, and it is deleted with the topic.
 func (e Entry) MayLackDefinition() bool { return e.Works() && (e.Adopted || !e.onFirstTopic()) }
 
 // CameByJoining reports whether the queue is a share group that has joined in Kafka's way. Each creation sets this config.

@@ -55,12 +55,12 @@ func (p *Plan) Command() *cluster.Together {
 // NewID returns the id for a command or a queue.
 func NewID() uint64 { return rand.Uint64() | 1 }
 
-// DefinedTogether keeps a step within the limits of cluster.Define, however long its keys are.
-const DefinedTogether = 200
+// definedTogether keeps a step within the limits of cluster.Define, however long its keys are.
+const definedTogether = 200
 
 // Define adds changes of definitions.
 func (p *Plan) Define(changes ...cluster.DefinitionChange) {
-	for some := range slices.Chunk(changes, DefinedTogether) {
+	for some := range slices.Chunk(changes, definedTogether) {
 		p.Add(&cluster.Define{ID: NewID(), Changes: some})
 	}
 }

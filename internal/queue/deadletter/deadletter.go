@@ -80,7 +80,7 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 			return sharehub.Place{}, fmt.Errorf("create topic %q: %w", name, err)
 		}
 	}
-	return placeIn(image, t, k, from), nil
+	return placeIn(t, k, from), nil
 }
 
 func (w *Writer) takes(t *cluster.Topic) bool {
@@ -109,9 +109,6 @@ func (w *Writer) Last(ctx context.Context, p share.Producer) (int32, error) {
 
 // Origins asks which records the dead letters of a producer are of.
 func (w *Writer) Origins(ctx context.Context, p share.Producer, sequence int32) ([]sharehub.Origin, error) {
-	if w.node.Image().FeatureLevel() < node.QueueStateLevel {
-		return nil, errors.ErrUnsupported
-	}
 	return decodeOrigins(w.ask(ctx, request{peercall.DeadLetterOrigins, p, binary.BigEndian.AppendUint32(nil, uint32(sequence))}))
 }
 

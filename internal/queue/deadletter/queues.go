@@ -50,7 +50,7 @@ func (w *Writer) placeInQueue(k share.Key, name string, from sharehub.Place) (sh
 	if t == nil || t.Internal || !catalog.FirstOnTopic(image, name).Works() && catalog.WasDeleted(image, queuewire.Queue{Topic: name, Group: name}) {
 		return sharehub.Place{}, fmt.Errorf("there is no queue %q: create it with: fanfold queue create %[1]s", name)
 	}
-	return placeIn(image, t, k, from), nil
+	return placeIn(t, k, from), nil
 }
 
 // placeRouted is Place for a group whose dead letters go through the router.
@@ -76,7 +76,7 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 		}
 		for _, topic := range slices.Compact(slices.Sorted(slices.Values(routes.Topics))) {
 			if t := image.Topic(topic); t != nil && !t.Internal {
-				place := placeIn(image, t, k, from)
+				place := placeIn(t, k, from)
 				if routes.ByKey && r.Key != nil {
 					place.Partition = int32(kgo.StickyKeyPartitioner(nil).ForTopic(topic).Partition(&kgo.Record{Key: r.Key}, len(t.Partitions)))
 				}
@@ -89,8 +89,8 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 }
 
 // placeIn completes a place with the partition of t that gets the dead letters of a share partition.
-func placeIn(image *cluster.Image, t *cluster.Topic, k share.Key, p sharehub.Place) sharehub.Place {
+func placeIn(t *cluster.Topic, k share.Key, p sharehub.Place) sharehub.Place {
 	p.Topic, p.Partition, p.Name = t.ID, k.Partition%int32(len(t.Partitions)), t.Name
-	p.Fingerprint = fmt.Sprint(t.ID, t.Configs, image.FeatureLevel())
+	p.Fingerprint = fmt.Sprint(t.ID, t.Configs)
 	return p
 }

@@ -21,8 +21,10 @@ import (
 //	version 1 (1) | topic id (16) | partition (4) | offset (8) | deliveries (2) | lease (8) | MAC (15)
 //	version 2 (1) | the same five fields | fingerprint (8) | MAC (16)
 //
-// Version 2 is issued from feature level 8 on. The MAC is the beginning of HMAC-SHA256, with the cluster's key, of the bytes before it and the
-// name of the group (Queue.signedName). The caller names the group again when it uses the receipt.
+// Version 1 is only read, because workers may still hold receipts from release 0.3.
+//
+// The MAC is the beginning of HMAC-SHA256, with the cluster's key, of the bytes before it and the name of the
+// group (Queue.signedName). The caller names the group again when it uses the receipt.
 type receipt struct {
 	topic      [16]byte
 	partition  int32
@@ -47,13 +49,10 @@ func memberOf(lease int64) string {
 }
 
 func (r *receipt) text(key, group string) string {
-	b := append(append(make([]byte, 0, mostReceiptBytes), 1), r.topic[:]...)
+	b := append(append(make([]byte, 0, mostReceiptBytes), 2), r.topic[:]...)
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(b, uint32(r.partition)), uint64(r.offset))
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(b, uint16(r.deliveries)), uint64(r.lease))
-	if r.fingerprint != 0 {
-		b[0] = 2
-		b = binary.BigEndian.AppendUint64(b, r.fingerprint)
-	}
+	b = binary.BigEndian.AppendUint64(b, r.fingerprint)
 	mac := sign(key, group, b)
 	return base64.RawURLEncoding.EncodeToString(append(b, mac[:receiptForms[b[0]].all-len(b)]...))
 }

@@ -12,13 +12,10 @@ import (
 
 var sample = receipt{topic: [16]byte{1, 2}, partition: 3, offset: 1 << 40, deliveries: 5, lease: 6}
 
-// Receipts outlive upgrades, so their text must not change.
+// Receipts outlive upgrades, so their text must not change. This one has version 1, which release 0.3 issued.
 const sampleText = "AQECAAAAAAAAAAAAAAAAAAAAAAADAAABAAAAAAAABQAAAAAAAAAGQh_gSGyWe3J7rFa_eb10"
 
 func TestReceipt(t *testing.T) {
-	if text := sample.text("key", "g"); text != sampleText {
-		t.Errorf("the text is %s", text)
-	}
 	if r, ok := parseReceipt("key", "g", sampleText); !ok || r != sample {
 		t.Errorf("it is read as %+v, %v", r, ok)
 	}

@@ -23,8 +23,6 @@ const (
 	Extend  Verdict = 4 // the lease lasts longer
 	Return  Verdict = 5 // the work has not begun, so the delivery does not count
 
-	// These need feature level 11.
-
 	Snooze Verdict = 7 // it comes again after a time, and the delivery does not count
 	// ExtendStarted is a Holder's Extend for a job on which the work has begun. Its running time counts from the first one.
 	ExtendStarted Verdict = 8
@@ -54,7 +52,7 @@ type Outcome struct {
 	// Reason is the text of the dead letter, after a Reject or after the Release of the last delivery.
 	Reason string
 	// Exact makes a receipt count only for its own delivery, limits a lease to 12 hours in all, and tells
-	// [ErrFinished] from [ErrEnded]. It needs feature level 7.
+	// [ErrFinished] from [ErrEnded].
 	Exact bool
 	// Late, with Exact, lets a receipt count after its time, as long as nobody else has the job. If the job was
 	// delivered again, an Extend can only hide it for longer, and a Release without delay does nothing. Late has no
@@ -184,7 +182,7 @@ func (l *Leases) settleLease(ctx context.Context, key peercall.Key, of receipt, 
 		Key: key, Lease: of.lease, Verdict: int8(o.Verdict), Exact: o.Exact, Late: o.Late, Deliveries: of.deliveries,
 		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason),
 	}
-	if o.Late && slices.Max(fingerprints) != 0 { // the cluster has had feature level 8
+	if o.Late && slices.Max(fingerprints) != 0 { // receipts of version 1 have none
 		req.Fingerprints, req.Jobs = true, append(appendFingerprints(nil, fingerprints), req.Jobs...)
 	}
 	ended, end := error(ErrEnded), time.Now().Add(callWithin)

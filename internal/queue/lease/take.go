@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -26,10 +25,10 @@ type Take struct {
 	// letters which are on their way. Without Wait, it is [ErrAllLocked] if that is the reason.
 	Thorough bool
 	// Attempt, if it is not empty, names the lease. While that has jobs, a take with the same Attempt gets
-	// them again, with the same receipts. So they do not go back if the caller leaves. It needs feature level 7.
+	// them again, with the same receipts. So they do not go back if the caller leaves.
 	Attempt string
 	// Look is for a caller that starts none of the jobs, and snoozes or returns each at once. They count neither for the
-	// queue's rate and concurrency, nor as deliveries. It needs feature level 11.
+	// queue's rate and concurrency, nor as deliveries.
 	Look bool
 	// Insist repeats the return of jobs whose answer was lost. It is for a long Visibility.
 	Insist bool
@@ -231,15 +230,12 @@ func groupByKey(jobs []Job) {
 	slices.SortStableFunc(jobs, func(a, b Job) int { return first[string(a.Key)] - first[string(b.Key)] })
 }
 
-// addReceipts completes the jobs of a lease. Below feature level 8, some nodes cannot read a receipt with a fingerprint.
+// addReceipts completes the jobs of a lease.
 func (t *taking) addReceipts(jobs []Job, partition int32, lease int64) {
-	fingerprints := t.Node.Image().FeatureLevel() >= node.QueueEntriesLevel
 	for i := range jobs {
 		j := &jobs[i]
 		r := receipt{topic: t.queue.Topic.ID, partition: partition, offset: j.Offset, deliveries: j.Deliveries, lease: lease}
-		if fingerprints {
-			r.fingerprint = sharehub.Fingerprint(j.Timestamp, j.Key, j.Value, j.Headers)
-		}
+		r.fingerprint = sharehub.Fingerprint(j.Timestamp, j.Key, j.Value, j.Headers)
 		j.Partition, j.Receipt = partition, r.text(t.key, t.queue.signedName())
 	}
 }

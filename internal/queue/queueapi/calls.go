@@ -13,9 +13,6 @@ import (
 
 // Answer is the queue.CallHandler for the command line and the library.
 func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *queuewire.Answer {
-	if !inner(s).HasEntries() {
-		return nil
-	}
 	if call.TimeoutMillis > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, units.Millis(int64(call.TimeoutMillis)))

@@ -51,9 +51,6 @@ func (s *Service) Create(ctx context.Context, c Caller, spec queuewire.Spec) (*q
 // Declare is Create for a gateway. It also returns the queue. To leave a queue as it is needs no rights, so the
 // gateway asks for its own before. What would surprise a person is logged, because the protocols cannot say it.
 func (s *Service) Declare(ctx context.Context, c Caller, d Declaration) (Entry, *queuewire.Made, error) {
-	if err := s.CanDefine(); err != nil {
-		return Entry{}, nil, err
-	}
 	e, made, err := s.create(ctx, c, d, true)
 	if err == nil && !d.DryRun && len(made.Notes) > 0 {
 		inner(s).Log().Warn("a queue is not quite as it was declared", "topic", d.Topic, "group", d.Group, "cause", strings.Join(made.Notes, "; also, "))
@@ -89,9 +86,6 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	defer end()
 	if err := cmp.Or(checkSpec(&d.Spec), s.checkPush(c, d.Queue, d.Push)); err != nil {
 		return Entry{}, nil, err
-	}
-	if !inner(s).HasEntries() {
-		return s.createByScript(c, d, ofGateway)
 	}
 	if !ofGateway {
 		if err := s.Allow(c, Need{OpCount, d.Queue}); err != nil {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 )
 
@@ -150,7 +149,7 @@ func (s *Service) May(c Caller, n Need) bool { return s.gate.May(c, n.Op, n.Topi
 //
 // needs is empty only for what a gateway does by itself, such as removing an expired queue's entry.
 func (s *Service) Define(ctx context.Context, c Caller, needs []Need, changes ...Change) (version uint64, err error) {
-	if err := s.beginAt(node.DefinitionsLevel); err != nil {
+	if err := s.begin(); err != nil {
 		return 0, err
 	}
 	defer s.calls.Done()
@@ -170,6 +169,3 @@ func (s *Service) Define(ctx context.Context, c Caller, needs []Need, changes ..
 
 // Audit notes a caller as the author of definitions that a gateway has changed with a queue of [Itself].
 func (s *Service) Audit(c Caller, changes ...Change) { s.gate.Defined(c, changes) }
-
-// CanDefine returns why the cluster cannot keep definitions yet, or nil.
-func (s *Service) CanDefine() error { return s.checkLevel(node.DefinitionsLevel) }

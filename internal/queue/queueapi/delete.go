@@ -39,9 +39,6 @@ func (s *Service) Delete(ctx context.Context, c Caller, d Deletion) (*queuewire.
 	if !slices.Contains([]queuewire.TopicFate{queuewire.KeepTopics, queuewire.DeleteTopics, queuewire.DeleteUnread}, d.Topics) {
 		return nil, errorf(Invalid, "%.50q does not say what becomes of the topics", d.Topics)
 	}
-	if !inner(s).HasEntries() {
-		return s.deleteByScript(c, d)
-	}
 	e, err := s.Find(ctx, c, d.Queue)
 	if err != nil {
 		return nil, err

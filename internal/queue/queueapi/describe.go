@@ -67,16 +67,13 @@ func (s *Service) RecentWithin(ctx context.Context, patience time.Duration) {
 	_ = inner(s).Recent(ctx)
 }
 
-// HasEntries reports whether the cluster has the feature level that List needs.
-func (s *Service) HasEntries() bool { return inner(s).HasEntries() }
-
 // List returns a page of the queues that the caller may describe, and counts only these. The list of a topic
 // is for decisions about that topic, so it fails if a queue is hidden.
 func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page queuewire.Page, err error) {
 	if l.Most = cmp.Or(l.Most, queuewire.MaxPage); l.Most < 1 || l.Most > queuewire.MaxPage {
 		return page, errorf(Invalid, "a page has 1 to %d queues, not %d", queuewire.MaxPage, l.Most)
 	}
-	if err := s.beginAt(cluster.QueueEntriesLevel); err != nil {
+	if err := s.begin(); err != nil {
 		return page, err
 	}
 	defer s.calls.Done()

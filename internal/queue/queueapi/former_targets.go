@@ -30,7 +30,7 @@ func (s *Service) formerTargets(d Definitions, q Queue) []string {
 // noteFormerTarget adds the topic that the change takes from the queue.
 func (m *making) noteFormerTarget(e Entry) {
 	was := strings.TrimSpace(m.has[setting.DeadLetters])
-	if was == m.wanted(setting.DeadLetters) || !e.Works() || m.Before.Topic(was) == nil || m.Before.FeatureLevel() < setting.LayersLevel {
+	if was == m.wanted(setting.DeadLetters) || !e.Works() || m.Before.Topic(was) == nil {
 		return
 	}
 	topics := m.s.formerTargets(Definitions{m.Before}, e.Key())

@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 )
@@ -33,11 +32,6 @@ const (
 	Interrupt = lease.Interrupt
 	HandBack  = lease.HandBack
 )
-
-// CountsInterruptions reports whether a queue has a delivery limit, and all nodes know Interrupt and HandBack.
-func (s *Service) CountsInterruptions(q Queue) bool {
-	return inner(s).Image().FeatureLevel() >= node.RunningJobsLevel && s.Config(q).DeliveryCountLimit > 0
-}
 
 // Round is the result of Holder.Round.
 type Round struct {
@@ -83,7 +77,7 @@ func (h *Holder) Rest() { h.holder.Rest() }
 // a Holder has only jobs that it was allowed to take.
 func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, d Demand) (r Round, err error) {
 	s := h.s
-	if err := s.beginAt(node.DefinitionsLevel); err != nil {
+	if err := s.begin(); err != nil {
 		r.Unsettled = settlements
 		return r, err
 	}

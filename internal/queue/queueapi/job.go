@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -66,11 +65,6 @@ func (s *Service) ChangeJob(ctx context.Context, c Caller, call *queuewire.JobCa
 		return state, false, err
 	}
 	defer end()
-	if call.Action == queuewire.CancelRunningJob { // an older leader would take it for another action
-		if err := s.checkLevel(cluster.RunningJobsLevel); err != nil {
-			return state, false, err
-		}
-	}
 	if IsDelayQueue(e) && (call.Action == queuewire.RunJob || call.Action == queuewire.RescheduleJob) { // it would never expire
 		return state, false, errorf(Conflict, "job %s waits in a delayed exchange, so its time cannot be changed; cancel it, and publish it again", call.Name)
 	}
@@ -98,9 +92,6 @@ const notBegun = "its group has not begun to read its partition"
 
 // beginJob admits a call about jobs in one partition of a queue. After nil, the caller calls end.
 func (s *Service) beginJob(ctx context.Context, c Caller, q Queue, partition int32, ops ...Operation) (_ context.Context, end func(), e Entry, err error) {
-	if err := s.checkLevel(cluster.QueueEntriesLevel); err != nil {
-		return nil, nil, e, err
-	}
 	if ctx, end, err = s.beginChange(ctx, q); err != nil {
 		return nil, nil, e, err
 	}

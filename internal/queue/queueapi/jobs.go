@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -176,8 +175,6 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 		err = checkVisibility(o.Time)
 	case o.Time < NoDelay || o.Time > MaxDelay:
 		err = errDelay
-	case o.Verdict == Snooze, o.Verdict == Postpone, o.Verdict == Abandon:
-		err = s.CanSnooze()
 	}
 	if err == nil {
 		err = s.begin()
@@ -197,9 +194,6 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	}
 	return errs, nil
 }
-
-// CanSnooze returns why the cluster cannot snooze jobs yet, or nil.
-func (s *Service) CanSnooze() error { return s.checkLevel(cluster.RunningJobsLevel) }
 
 // Count returns exact counts of a queue's jobs, with all that was published or settled before the
 // call. Unlike Describe, it is cheap enough to be called often, and fails if it cannot be exact.

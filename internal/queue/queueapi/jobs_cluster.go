@@ -23,8 +23,8 @@ import (
 // DecodedBytes is how much of one fetch a call that manages queues decompresses. It fetches the rest again if it needs it.
 const DecodedBytes = 4 << 20
 
-// Cluster returns the cluster as a caller may see and change it, for use until ctx ends. It needs feature level 8.
-// It takes no turn, so whoever calls it limits how many are in use. Most calls use WithJobs.
+// Cluster returns the cluster as a caller may see and change it, for use until ctx ends.
+// It takes no turn, so whoever calls it limits how many are in use. Most calls use withNode.
 func (s *Service) Cluster(ctx context.Context, c Caller) jobs.Node {
 	return &callerView{s: s, c: c, decoder: s.Memory.NewDecoder(ctx, DecodedBytes)}
 }

@@ -79,17 +79,6 @@ func jobsError(err error, otherwise Kind) error {
 	return e
 }
 
-// WithJobs calls do in a turn, with the cluster as the caller may see and change it. q is the queue that the call is about.
-func (s *Service) WithJobs(ctx context.Context, c Caller, q Queue, do func(context.Context, jobs.Cluster) error) error {
-	if s.HasEntries() {
-		return s.withNode(ctx, c, q, func(ctx context.Context, n jobs.Node) error { return do(ctx, n) })
-	}
-	if err := checkNames(q); err != nil {
-		return err
-	}
-	return s.script.WithJobs(ctx, c, do)
-}
-
 // readBytes is the room of a call that reads records, until the size of its answer is known: for a fetch, and
 // the records that it has found.
 const readBytes = 2 << 20
@@ -111,7 +100,7 @@ func (s *Service) Peek(ctx context.Context, c Caller, q Queue, states []string, 
 	if err := CheckBatch(most, "jobs"); err != nil {
 		return nil, nil, err
 	}
-	err = s.WithJobs(ctx, c, q, func(ctx context.Context, cluster jobs.Cluster) (err error) {
+	err = s.withNode(ctx, c, q, func(ctx context.Context, cluster jobs.Node) (err error) {
 		found, notes, err = jobs.Peek(ctx, jobs.PagesOf(cluster), q, states, most)
 		return err
 	})
@@ -153,7 +142,7 @@ func (s *Service) discard(ctx context.Context, c Caller, q Queue, do func(contex
 	if err := s.allowOn(c, q, OpDiscard); err != nil {
 		return err
 	}
-	return s.WithJobs(ctx, c, q, func(ctx context.Context, cluster jobs.Cluster) error { return do(ctx, jobs.StepsOf(cluster, 0)) })
+	return s.withNode(ctx, c, q, func(ctx context.Context, cluster jobs.Node) error { return do(ctx, jobs.StepsOf(cluster, 0)) })
 }
 
 // PurgeDeadLetters gives up the dead letters of a queue.

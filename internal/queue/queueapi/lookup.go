@@ -120,12 +120,7 @@ func (s *Service) working(ctx context.Context, q Queue) (lease.Queue, error) {
 	e := s.Definitions().Queue(q)
 	if !e.Works() {
 		var err error
-		if inner(s).HasEntries() {
-			e, _, err = inner(s).Find(ctx, q)
-		} else { // only the leaders know whether a group has joined
-			e.Log, err = inner(s).Topic(ctx, q.Topic)
-		}
-		if err != nil {
+		if e, _, err = inner(s).Find(ctx, q); err != nil {
 			return lease.Queue{}, errorf(Unavailable, "look for %s: %v; try again", q, err)
 		}
 	}

@@ -3,7 +3,6 @@ package queueapi
 import (
 	"context"
 
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/deadletter"
@@ -62,11 +61,6 @@ func (s *Service) NumNodes() int { return len(inner(s).Image().Nodes()) }
 
 // HasNode reports whether a node belongs to the cluster.
 func (s *Service) HasNode(id int32) bool { return inner(s).Image().Node(id) != nil }
-
-// FencesMemory reports whether all nodes number their batches for queues in memory, and fence those that they cannot reach.
-func (s *Service) FencesMemory() bool {
-	return inner(s).Image().FeatureLevel() >= node.QueueEntriesLevel
-}
 
 // AnswerGateways sets the handler of the calls between AMQP gateways.
 func (s *Service) AnswerGateways(h peercall.Handler) { inner(s).AnswerGateways(h) }

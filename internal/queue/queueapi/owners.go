@@ -17,14 +17,10 @@ import (
 // SubscriptionPrefix begins the keys of the subscriptions of SNS.
 const SubscriptionPrefix = queue.SubscriptionPrefix
 
-func (s *Service) keepsUsers() bool {
-	return inner(s).Image().FeatureLevel() >= cluster.DefinitionUsersLevel
-}
-
 // Charged returns changes that count for a caller's share of the room for definitions. A user who may alter the
 // cluster has no share, and may use the reserve. Define and Declare call it themselves.
 func (s *Service) Charged(c Caller, changes ...Change) []Change {
-	if len(changes) == 0 || !s.keepsUsers() || s.May(c, Need{Op: OpAlterCluster}) {
+	if len(changes) == 0 || s.May(c, Need{Op: OpAlterCluster}) {
 		return changes
 	}
 	changes = slices.Clone(changes)
@@ -36,11 +32,8 @@ func (s *Service) Charged(c Caller, changes ...Change) []Change {
 	return changes
 }
 
-// RunAs returns a caller as the owner of a push, a subscription or a schedule. It is nil while the cluster cannot keep owners.
+// RunAs returns a caller as the owner of a push, a subscription or a schedule.
 func (s *Service) RunAs(c Caller) *cluster.RunAs {
-	if !s.keepsUsers() {
-		return nil
-	}
 	return inner(s).Image().RunAs(c.Principal, c.Address.Addr())
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -80,14 +79,14 @@ func (s *Service) enterWith(c Caller, topic string, messages []Message) (Pass, e
 	for i := range messages {
 		bytes += record.HeaderBytes + sizeOf(messages[i].Key, messages[i].Value, messages[i].Headers)
 	}
-	if err := cmp.Or(CheckBatch(len(messages), "messages"), s.checkPublish(topic)); err != nil {
+	if err := cmp.Or(CheckBatch(len(messages), "messages"), checkTopicName(topic)); err != nil {
 		return Pass{}, err
 	}
 	return s.Enter(c, topic, bytes)
 }
 
-func (s *Service) checkPublish(topic string) error {
-	return cmp.Or(s.checkLevel(node.GatewaysLevel), checkNames(Queue{Topic: topic, Group: topic}))
+func checkTopicName(topic string) error {
+	return checkNames(Queue{Topic: topic, Group: topic})
 }
 
 // Pass says that a caller was allowed to publish to a source of routes. The zero value is not valid.
@@ -127,7 +126,7 @@ func (pass Pass) ForwardTo(ctx context.Context, e Entry, messages []Message) ([]
 // Append is Forward to this topic, and to no later one of its name.
 func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Message) ([]Published, error) {
 	s, topic := pass.s, t.Name
-	if err := s.checkPublish(topic); err != nil {
+	if err := checkTopicName(topic); err != nil {
 		return nil, err
 	}
 	if err := s.begin(); err != nil {

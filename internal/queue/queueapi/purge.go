@@ -5,7 +5,6 @@ import (
 	"context"
 	"math"
 
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -56,7 +55,7 @@ func eachPartition(q lease.Queue, do func(share.Key) error) error {
 // Clear is a purge as SQS has it: it also gives up the jobs that workers have, and the queue forgets
 // the ids of all.
 func (s *Service) Clear(ctx context.Context, c Caller, q Queue) error {
-	if err := s.beginAt(node.DefinitionsLevel); err != nil {
+	if err := s.begin(); err != nil {
 		return err
 	}
 	defer s.calls.Done()

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -88,10 +87,7 @@ func (s *Service) checkPush(c Caller, q Queue, p queuewire.Push) error {
 	if p == (queuewire.Push{}) {
 		return nil
 	}
-	if err := cmp.Or(s.Allow(c, Need{OpTake, q}, Need{queue.OpConfigureGroup, q}), s.checkLevel(node.PushLevel)); err != nil {
-		return err
-	}
-	if err := s.checkLevel(cluster.DefinitionUsersLevel); p.TakeOver && err != nil {
+	if err := s.Allow(c, Need{OpTake, q}, Need{queue.OpConfigureGroup, q}); err != nil {
 		return err
 	}
 	key, notBase64 := base64.StdEncoding.DecodeString(strings.TrimPrefix(p.Secret, secretPrefix))
@@ -160,7 +156,7 @@ func (m *making) nextPushOwner(has *cluster.RunAs, before, after *PushTarget) *c
 		return nil
 	}
 	next := m.s.RunAs(m.caller)
-	if next != nil && has != nil && *next == *has {
+	if has != nil && *next == *has {
 		return nil
 	}
 	return next

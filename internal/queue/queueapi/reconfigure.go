@@ -58,19 +58,11 @@ func (c *Reconfiguration) addTo(p stepTaker) {
 	p.Define(c.Layers...)
 }
 
-// PoliciesLevel begins the policies of AMQP, and the call with which its gateways ask each other for their connections.
-const PoliciesLevel = 9
-
 // AMQPLimits returns the settings of this node that limit the clients of AMQP.
 func (s *Service) AMQPLimits() configs.AMQPLimits { return inner(s).Settings().Gateways.AMQPLimits }
 
 // Layers returns what policies give to a queue. Without a group, q is the topic of a stream.
 func (d Definitions) Layers(q Queue) setting.Layers { return catalog.Layers(d.image, q) }
-
-// KeepsLayers reports whether the cluster can store setting.Layers.
-func (d Definitions) KeepsLayers() bool {
-	return d.image != nil && d.image.FeatureLevel() >= setting.LayersLevel
-}
 
 // UsualDeadTopic returns dlq.NAME for the topic of a queue, or "" if there is no such dead-letter topic.
 func (s *Service) UsualDeadTopic(d Definitions, topic string) string {

@@ -22,7 +22,7 @@ const (
 
 // callSchedules is Schedules without a look at dead letters.
 func (s *Service) callSchedules(ctx context.Context, c Caller, call queuewire.ScheduleCall) (none queuewire.Schedules, _ error) {
-	if err := s.beginAt(schedule.Level); err != nil {
+	if err := s.begin(); err != nil {
 		return none, err
 	}
 	defer s.calls.Done()

@@ -67,7 +67,7 @@ func (s *Service) nextScheduleOwner(c Caller, before, after *schedule.Stored, ca
 		takes = after.Change().Value != before.Change().Value || s.Revives(s.Definitions(), c, schedule.Prefix+after.Name)
 	}
 	next := s.RunAs(c)
-	if !takes || next != nil && before.RunAs != nil && *next == *before.RunAs {
+	if !takes || before.RunAs != nil && *next == *before.RunAs {
 		return nil
 	}
 	return next
@@ -84,7 +84,7 @@ func (s *Service) scheduleToChange(ctx context.Context, c Caller, call *queuewir
 			return nil, errorf(Invalid, "a schedule needs a topic for its jobs")
 		}
 		def = &schedule.Stored{Name: call.Name, ScheduleRules: queuewire.ScheduleRules{Topic: call.Rules.Topic}}
-		err = s.checkPublish(def.Topic)
+		err = checkTopicName(def.Topic)
 	}
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (s *Service) applyToSchedule(ctx context.Context, def *schedule.Stored, cal
 	case queuewire.ResetSchedule:
 		return "reset", inner(s).Schedules.Reset(ctx, def)
 	case queuewire.TakeOverSchedule:
-		return "taken over", s.checkLevel(cluster.DefinitionUsersLevel)
+		return "taken over", nil
 	case queuewire.RunSchedule:
 		return "run", inner(s).Schedules.RunNow(ctx, def)
 	case queuewire.DeleteSchedule:

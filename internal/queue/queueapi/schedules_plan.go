@@ -22,7 +22,7 @@ func CheckSchedule(call *queuewire.ScheduleCall, now time.Time) error {
 // and after the call, or nil for none. These have the message, so the caller must also be allowed to read the topic.
 // planned says that the topic or its queue will be created first.
 func (s *Service) PlanSchedule(ctx context.Context, c Caller, call *queuewire.ScheduleCall, planned bool) (before, after *schedule.Stored, err error) {
-	if err := cmp.Or(s.checkLevel(schedule.Level), checkScheduleName(call.Name)); err != nil {
+	if err := checkScheduleName(call.Name); err != nil {
 		return nil, nil, err
 	}
 	deletes := call.Action == queuewire.DeleteSchedule

@@ -13,8 +13,6 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/lock"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -33,9 +31,6 @@ type Service struct {
 
 	queues any // a *queue.Service: see inner
 	gate   queue.Gate
-
-	script    Script
-	scripting [64]lock.Mutex // by a hash of the group
 
 	streamReads streamReads
 
@@ -91,20 +86,7 @@ func (s *Service) Close(ctx context.Context) {
 var errStopping = &Error{Kind: Unavailable, Code: kerr.BrokerNotAvailable, Text: "the node is stopping; try again, or ask another node"}
 
 // begin admits a call. After nil, the caller calls s.calls.Done.
-func (s *Service) begin() error { return s.beginAt(node.GatewaysLevel) }
-
-func (s *Service) checkLevel(needed uint16) error {
-	if level := inner(s).Image().FeatureLevel(); level < needed {
-		return errorf(Unavailable, "this needs feature level %d, and the cluster has %d; it works once every node runs this release", needed, level)
-	}
-	return nil
-}
-
-// beginAt is begin for a call that needs a feature level.
-func (s *Service) beginAt(level uint16) error {
-	if err := s.checkLevel(level); err != nil {
-		return err
-	}
+func (s *Service) begin() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.open.Err() != nil {

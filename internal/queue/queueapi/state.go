@@ -17,23 +17,16 @@ import (
 
 // State returns all that is known of a queue, as jobs.Describe does. It is an error if a part is hidden from the caller.
 // It takes no turn, so it waits for no other queue. Only the count of dead letters takes one.
-func (s *Service) State(ctx context.Context, c Caller, q Queue) (state *jobs.QueueState, _ error) {
-	describe := func(ctx context.Context, cluster jobs.Cluster) (err error) {
-		if state, err = jobs.Describe(ctx, cluster, q, nil); err != nil {
-			return err
-		}
-		return state.Hidden
-	}
-	if !s.HasEntries() {
-		err := s.WithJobs(ctx, c, q, describe)
-		return state, err
-	}
+func (s *Service) State(ctx context.Context, c Caller, q Queue) (*jobs.QueueState, error) {
 	ctx, end, err := s.beginChange(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	defer end()
-	err = describe(ctx, s.Cluster(ctx, c))
+	state, err := jobs.Describe(ctx, s.Cluster(ctx, c), q, nil)
+	if err == nil {
+		err = state.Hidden
+	}
 	return state, jobsError(err, Unavailable)
 }
 
@@ -41,9 +34,6 @@ func (s *Service) State(ctx context.Context, c Caller, q Queue) (state *jobs.Que
 // first one that comes after a queue. more says that others follow.
 func (s *Service) States(ctx context.Context, c Caller, after Queue, most int) (_ []jobs.QueueState, more bool, _ error) {
 	l := queuewire.List{After: after, Most: most, Details: queuewire.Details{Counts: true, Partial: true}}
-	if !s.HasEntries() {
-		return s.script.List(ctx, c, l)
-	}
 	ctx, end, err := s.Turn(ctx, c, "")
 	if err != nil {
 		return nil, false, err
@@ -77,9 +67,6 @@ func (s *Service) Advice(ctx context.Context, c Caller, group string) *advice.Ad
 // members returns the group of a queue that the caller may describe. As in Kafka's protocol, it may also have to
 // describe all topics of the members.
 func (v *callerView) members(ctx context.Context, q Queue) (g queuewire.Group, err error) {
-	if v.s.checkLevel(queue.MembersLevel) != nil { // until an upgrade is finished, only Kafka's request tells
-		return v.s.script.Members(ctx, v.c, q.Group)
-	}
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
 	g, err = inner(v.s).Members(ctx, q.Group)

@@ -14,16 +14,10 @@ import (
 // A stream is a topic with one partition that a gateway reads by offset. It has no group. A mark in the
 // definitions says whether the topic was made for it, and owns what the gateway defines.
 
-// StreamsLevel is the feature level that begins these marks.
-const StreamsLevel = 9
-
 // ownTopic is the value of the mark of a topic that was made for its stream.
 const ownTopic = "own"
 
 func streamKey(topic string) string { return catalog.StreamPrefix + topic }
-
-// NeedsLevel returns why the cluster cannot use what begins at a feature level yet, or nil.
-func (s *Service) NeedsLevel(level uint16) error { return s.checkLevel(level) }
 
 // RetentionOf returns a topic's retention.ms and retention.bytes as they count now.
 func (s *Service) RetentionOf(t *cluster.Topic) (millis, bytes int64) { return inner(s).RetentionOf(t) }
@@ -95,9 +89,6 @@ func (s *Service) DeleteStream(ctx context.Context, c Caller, t *cluster.Topic) 
 
 // changeStream commits a plan about the topic that a right names.
 func (s *Service) changeStream(ctx context.Context, c Caller, need Need, plan func(*catalog.Plan) error) error {
-	if err := s.checkLevel(StreamsLevel); err != nil {
-		return err
-	}
 	ctx, end, err := s.beginChange(ctx, Queue{Topic: need.Topic, Group: need.Topic})
 	if err != nil {
 		return err

@@ -19,9 +19,6 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Level is the feature level from which leaders count. Below it, all numbers are upper bounds.
-const Level = node.RunningJobsLevel
-
 // within is how long a count takes at most. Leaders may read records, and missing ones be elected, in its first half.
 const within = 6 * time.Second
 
@@ -152,9 +149,6 @@ func (c Counter) ask(ctx, early context.Context, k peercall.Key, q question) (f 
 	if err := cmp.Or(ctx.Err(), c.Queues.AwaitElection(early, share.Key(k))); err != nil {
 		return f, err
 	}
-	if c.Queues.Image().FeatureLevel() < Level {
-		return c.askOlder(ctx, k, q)
-	}
 	text, _ := json.Marshal(q) // this type cannot fail
 	until, _ := early.Deadline()
 	a, err := peercall.WouldRemove.Await(ctx, c.Peers, peercall.RemovalRequest{Key: k, ReadMillis: time.Until(until).Milliseconds(), Change: string(text)})
@@ -162,25 +156,4 @@ func (c Counter) ask(ctx, early context.Context, k peercall.Key, q question) (f 
 		err = json.Unmarshal(a.Result, &f)
 	}
 	return f, err
-}
-
-// askOlder gets an upper bound with calls that earlier releases know.
-func (c Counter) askOlder(ctx context.Context, k peercall.Key, q question) (f sharehub.Forecast, _ error) {
-	if q.causes() == nil {
-		return f, nil
-	}
-	end, err := peercall.OffsetAt.Await(ctx, c.Peers, peercall.OffsetRequest{Key: k, Position: queuewire.Position{Kind: queuewire.AtEnd}})
-	if err != nil || end.Below == 0 || q.Log != nil {
-		f.Removal = queuewire.Removal{Count: end.Below, UpTo: true, Causes: q.causes()}
-		return f, err
-	}
-	if q.Queue.Anew {
-		return q.Queue.Bound(0, end.Offset), nil
-	}
-	a, err := peercall.View.Await(ctx, c.Peers, peercall.ViewRequest{Key: k})
-	if err != nil {
-		return f, err
-	}
-	v, err := queuewire.Decode(a.View)
-	return q.Queue.Bound(v.Ready+v.Blocked+v.Delayed+v.Locked, end.Offset), err
 }

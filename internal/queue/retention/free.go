@@ -73,7 +73,7 @@ func (r *Retention) freeFinished() {
 // beginFreeings is step 1 for the partitions in which something may be freed. It asks no other node.
 func (r *Retention) beginFreeings() (attempts []*freeing) {
 	plan, image := r.known.Load(), r.node.Image()
-	if plan == nil || !plan.complete || !image.QueuesComplete() { // that needs feature level 8
+	if plan == nil || !plan.complete || !image.QueuesComplete() {
 		return nil
 	}
 	for id, at := range plan.positions.of {

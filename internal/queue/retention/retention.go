@@ -85,7 +85,7 @@ func New(cfg Config) *Retention {
 		host: cfg.Host, node: cfg.Node, peers: cfg.Peers, groups: cfg.Groups, states: cfg.States, queues: cfg.Queues,
 		bytes: map[replication.GroupID]int64{}, told: map[replication.GroupID]time.Time{}, freeings: map[replication.GroupID]*freeing{},
 	}
-	r.peers.Handle(r.answerPositions, peercall.Positions, peercall.PositionsAndReaders)
+	r.peers.Handle(r.answerPositions, peercall.PositionsAndReaders)
 	r.peers.Handle(r.answerReaders, peercall.ReadersOfTopics)
 	r.peers.Handle(r.answerTopicConsumers, peercall.TopicConsumers)
 	return r
@@ -155,7 +155,7 @@ func (r *Retention) wantedPositions(image *cluster.Image) wanted {
 		}
 	}
 	for q := range image.QueuesFrom(cluster.QueueKey{}) {
-		if t := image.Topic(q.Topic); mayHaveObjects(t) && image.FeatureLevel() >= node.TieringLevel {
+		if t := image.Topic(q.Topic); mayHaveObjects(t) {
 			w.tiered[t.ID] = true
 		}
 		if w.entries[q.QueueKey] = spare.On(q.Configs); w.entries[q.QueueKey] {
@@ -276,7 +276,7 @@ func (p *positions) addOffsets(m *coordinators.GroupMachine, image *cluster.Imag
 	}
 }
 
-// encode returns the answer to peercall.Positions (docs/internals/peer-protocol.md).
+// encode returns the positions as other nodes read them (docs/internals/peer-protocol.md).
 func (p *positions) encode() []byte {
 	var b []byte
 	for _, of := range []map[int32]bool{p.offsets, p.states} {
@@ -329,20 +329,11 @@ func answered(t *cluster.Topic, of map[int32]bool) bool {
 	return true
 }
 
-// askPositions asks all nodes. Before QueueStateLevel they do not say which topics groups read. Then
-// it returns nil if some coordinator has not answered.
+// askPositions asks all nodes.
 func (r *Retention) askPositions(ctx context.Context, image *cluster.Image, w *wanted) *positions {
 	all := r.positionsHere(image, w)
-	call, merge := peercall.PositionsAndReaders, all.mergeWithReaders
-	if image.FeatureLevel() < node.QueueStateLevel {
-		call, merge = peercall.Positions, all.merge
-	}
-	r.askCoordinators(ctx, image, []byte{byte(call)}, merge)
-	if call == peercall.PositionsAndReaders {
-		r.keepUnread(all, cmp.Or(r.known.Load(), &keepPlan{}).positions, image, w)
-	} else if !all.complete(image) {
-		return nil
-	}
+	r.askCoordinators(ctx, image, []byte{byte(peercall.PositionsAndReaders)}, all.mergeWithReaders)
+	r.keepUnread(all, cmp.Or(r.known.Load(), &keepPlan{}).positions, image, w)
 	return all
 }
 
@@ -360,15 +351,11 @@ func (r *Retention) askCoordinators(ctx context.Context, image *cluster.Image, r
 }
 
 // answerPositions answers askPositions of another node.
-func (r *Retention) answerPositions(request []byte, reply peercall.Reply) {
-	encode := (*positions).encodeWithReaders
-	if peercall.Call(request[0]) == peercall.Positions {
-		encode = (*positions).encode
-	}
+func (r *Retention) answerPositions(_ []byte, reply peercall.Reply) {
 	r.host.Go(func() {
 		image := r.node.Image()
 		w := r.wantedPositions(image)
-		reply(encode(r.positionsHere(image, &w)), nil)
+		reply(r.positionsHere(image, &w).encodeWithReaders(), nil)
 	})
 }
 
@@ -402,14 +389,14 @@ func (r *Retention) followPositions() {
 	defer r.release(r.storedHolds())
 	image := r.node.Image()
 	w := r.wantedPositions(image)
-	if image.FeatureLevel() < node.ShareGroupsLevel || len(w.keep)+len(w.finished)+len(w.tiered) == 0 {
+	if len(w.keep)+len(w.finished)+len(w.tiered) == 0 {
 		r.known.Store(&keepPlan{})
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.host.Context(), Interval)
 	defer cancel()
 	p := r.askPositions(ctx, image, &w)
-	complete := p != nil && p.complete(image)
+	complete := p.complete(image)
 	r.known.Store(&keepPlan{asked: len(w.keep) > 0, complete: complete, positions: p, image: image})
 	if !complete {
 		return // any group may read a topic whose finished records are deleted
@@ -453,7 +440,7 @@ func (r *Retention) From(topic [16]byte, partition int32) int64 {
 	held := r.heldFrom(id) // first, because a hold ends after newer positions are known
 	k := r.known.Load()
 	switch {
-	case k == nil, k.asked && k.positions == nil:
+	case k == nil:
 		return 0
 	case !k.asked:
 		return math.MaxInt64

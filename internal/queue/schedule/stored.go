@@ -20,9 +20,6 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// Level is the feature level from which a cluster has schedules.
-const Level = 9
-
 // The keys of definitions. A schedule's name follows.
 const (
 	Prefix      = catalog.SchedulePrefix

@@ -9,9 +9,6 @@ import (
 	"strings"
 )
 
-// LayersLevel is the feature level from which Layers are stored.
-const LayersLevel = 11
-
 // Layers keeps the configs that policies give to a queue, or to the topic of a stream, apart from its own ones. The
 // queue's entry has the configs that are in effect, so only who changes or explains them needs its Layers. The zero
 // value is a queue without a policy.

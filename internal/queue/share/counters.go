@@ -1,7 +1,5 @@
 package share
 
-import "time"
-
 // Counters counts deliveries and their results since the last call of TakeCounters.
 type Counters struct {
 	Delivered  int64 // records
@@ -61,28 +59,6 @@ func (p *Partition) TakeCounters() Counters {
 	c := p.counters
 	p.counters = Counters{}
 	return c
-}
-
-// acquireTimes sums the times at which the locked records were acquired, so that Running does not
-// have to visit them.
-type acquireTimes struct {
-	records int64 // the records whose time is known
-	millis  int64 // the sum of their times
-}
-
-// add adds a run if times is 1, and subtracts it if times is -1.
-func (b *acquireTimes) add(r *run, times int64) {
-	if r.since != 0 {
-		b.records += times * r.size()
-		b.millis += times * r.size() * r.since.millis()
-	}
-}
-
-func (i instant) millis() int64 { return int64(i) / int64(time.Millisecond) }
-
-// Running returns the total time, in seconds, for which the locked records have been locked so far.
-func (p *Partition) Running(now time.Time) float64 {
-	return float64(max(0, p.acquireTimes.records*instant(now.Sub(p.born)).millis()-p.acquireTimes.millis)) / 1000
 }
 
 // count adds an acknowledgement of type t to the counters.

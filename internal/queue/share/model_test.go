@@ -770,19 +770,12 @@ func (m *model) check() {
 	m.time()
 	m.checkRemoval()
 	var counts [Archiving + 1]int64
-	running := 0.0
 	for offset := m.p.Start(); offset < m.p.End(); offset++ {
 		r, want := m.p.at(offset), m.records[offset]
 		if r == nil || r.status != want.status || !r.status.finished() && int(r.deliveries) != want.deliveries {
 			m.t.Fatalf("offset %d is %+v, want %+v", offset, r, want)
 		}
 		counts[r.status]++
-		if want.status == Acquired && !want.since.IsZero() {
-			running += m.now.Sub(want.since).Seconds()
-		}
-	}
-	if got := m.p.Running(m.now); got != running {
-		m.t.Fatalf("acquired records have been worked on for %v seconds, want %v", got, running)
 	}
 	for offset := range m.p.Start() {
 		if r := m.records[offset]; !r.status.finished() {

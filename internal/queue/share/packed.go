@@ -21,7 +21,7 @@ import (
 //	bit 5      NotBefore in milliseconds, less that of the last batch that had one; signed
 //	bit 6      details: cause (a byte), number of the dead letter, reason, owner, transactional id,
 //	           and if that is not empty, producer id and epoch, both signed. If the highest bit of the cause
-//	           is set, the running time in milliseconds (signed) and the stop (a byte) follow; level 11
+//	           is set, the running time in milliseconds (signed) and the stop (a byte) follow
 //	bit 7      blocked by its key; only in the pages of a Partition
 const (
 	packedFinished = 1 << iota

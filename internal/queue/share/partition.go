@@ -58,23 +58,22 @@ type Partition struct {
 	stalled  time.Duration                 // its last result
 	logEnd   func() int64                  // see FollowLogEnd
 
-	start, end   int64
-	logStart     int64 // the log has no records below this offset
-	runs         runs
-	paged        int                              // how many runs are paged out
-	pageOutAt    int                              // page out when that many runs are in memory
-	ready        sorted.MapField[int64, struct{}] // first offsets of runs that have records which can be acquired
-	locks        *timers
-	delays       *timers
-	owners       map[holder]*owner
-	idle         *owner               // the last owner that ran out of records; kept for reuse, as it usually acquires next
-	counts       [Archiving + 1]int64 // records between start and end, by status
-	held         int64                // available records that are held back
-	snoozed      int64                // those of them that a member has snoozed
-	stopped      int64                // acquired records whose delivery is stopped
-	blocked      int64                // available records that are not held back, but wait for an earlier one with their key, or for the end of the lap
-	acquireTimes acquireTimes
-	prolonged    map[int64]prolonged // by offset
+	start, end int64
+	logStart   int64 // the log has no records below this offset
+	runs       runs
+	paged      int                              // how many runs are paged out
+	pageOutAt  int                              // page out when that many runs are in memory
+	ready      sorted.MapField[int64, struct{}] // first offsets of runs that have records which can be acquired
+	locks      *timers
+	delays     *timers
+	owners     map[holder]*owner
+	idle       *owner               // the last owner that ran out of records; kept for reuse, as it usually acquires next
+	counts     [Archiving + 1]int64 // records between start and end, by status
+	held       int64                // available records that are held back
+	snoozed    int64                // those of them that a member has snoozed
+	stopped    int64                // acquired records whose delivery is stopped
+	blocked    int64                // available records that are not held back, but wait for an earlier one with their key, or for the end of the lap
+	prolonged  map[int64]prolonged  // by offset
 
 	round   uint64 // the round of writes that collects the current changes; the first is 1
 	writing uint64 // the round that is being stored; 0: none

@@ -206,7 +206,6 @@ func (p *Partition) sum(r *run, times int64) {
 	p.counts[r.status] += records
 	switch {
 	case r.status == Acquired:
-		p.acquireTimes.add(r, times)
 		if r.stop != 0 {
 			p.stopped += records
 		}

@@ -94,7 +94,7 @@ func (p *Partition) setMaxRunning(d time.Duration) {
 // clock of the next leader may differ.
 func (p *Partition) ran(r *run) time.Duration {
 	switch {
-	case p.cfg.MaxRunning == 0: // older nodes may read the state then
+	case p.cfg.MaxRunning == 0: // nothing needs it, so the state stays small
 		return 0
 	case r.waits:
 		return notBegun

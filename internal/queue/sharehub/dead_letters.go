@@ -25,8 +25,7 @@ type DeadLetters interface {
 	// itself. Records of a deleted topic do not count.
 	Last(ctx context.Context, p share.Producer) (int32, error)
 	// Origins returns the origins of a producer's dead letters, from a sequence number on (see the
-	// function Origins). The error is errors.ErrUnsupported if the cluster's feature level is too
-	// low for that.
+	// function Origins).
 	Origins(ctx context.Context, p share.Producer, sequence int32) ([]Origin, error)
 	// Write appends a batch of a producer. It returns the offset when a majority has the
 	// batch. After an error the batch may still be there, except after MESSAGE_TOO_LARGE
@@ -249,9 +248,6 @@ func (p *Partition) findWritten(ctx context.Context, pr share.Producer, dead []s
 // partition under their sequence numbers.
 func (p *Partition) countWritten(ctx context.Context, pr share.Producer, dead []share.DeadLetter) (int, error) {
 	origins, err := p.hub.cfg.DeadLetters.Origins(ctx, pr, sequenceOf(dead[0].Number))
-	if errors.Is(err, errors.ErrUnsupported) {
-		return len(dead), nil
-	}
 	if err != nil {
 		return 0, err
 	}

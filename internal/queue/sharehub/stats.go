@@ -31,7 +31,6 @@ type Stats struct {
 	queuewire.Counts                // Oldest is the minimum over the partitions
 	share.Counters                  // since the node was started
 	Partitions       map[int32]bool // the ones that are led here
-	Running          float64        // total seconds for which the locked records have been locked
 	Renewed          int64          // locked records whose locks were extended. Only StatsOf fills it
 	// Busy has a hash of the id of each member that has records. Only StatsOf fills it.
 	Busy map[uint64]bool
@@ -169,7 +168,6 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 	c = p.counts()
 	c.Unread, c.Limited = p.unread(), p.limited(c.Ready)
 	c.Priority, _ = p.mu.share.NextPriority()
-	s.Running += p.mu.share.Running(p.hub.now())
 	if s.Spared != nil {
 		if c.SparedBytes = p.spared(); c.SparedBytes > 0 {
 			s.Spared[p.key.Partition] = Spared{Offset: p.mu.share.Start(), Bytes: c.SparedBytes}

@@ -17,9 +17,6 @@ import (
 // Machine is the state of one partition of __share_group_state. It is not safe for
 // concurrent use.
 type Machine struct {
-	// Extended says that the cluster's feature level allows stored.ShareExtension.
-	Extended bool
-
 	pages      *spill.Store
 	partitions map[share.Key]*partition
 	// bySnapshot has the partitions in the order of their newest snapshots.

@@ -71,9 +71,7 @@ func (l *topic) saveLate(s share.Save) error {
 
 // replay makes the machine anew from what is left of the topic.
 func (l *topic) replay() {
-	extended := l.m.Extended
 	l.m = New(nil)
-	l.m.Extended = extended
 	for offset := l.start; offset < int64(len(l.records)); offset++ {
 		r := l.records[offset]
 		if err := l.m.Replay(&record.Header{BaseOffset: offset}, &record.Record{Key: r.Key, Value: r.Value}); err != nil {
@@ -290,7 +288,11 @@ func TestAsksBetweenNodes(t *testing.T) {
 		}
 		var state share.Stored
 		state.Apply(s.Changes)
-		loaded, _, err := ParseLoaded(AppendLoaded(nil, Loaded{State: &state, Known: true}), &share.Stored{})
+		answer, err := AppendLoaded(nil, Loaded{State: &state, Known: true}, &Ask{Load: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		loaded, _, err := ParseLoaded(answer, &share.Stored{})
 		if err != nil || !loaded.Known || !same(loaded.State.State(), state.State()) {
 			t.Fatalf("%+v, %v", loaded, err)
 		}
@@ -298,7 +300,7 @@ func TestAsksBetweenNodes(t *testing.T) {
 	for _, want := range []Ask{{Load: true, Save: share.Save{Key: key(1), Epoch: 3, Session: 8}}, {Delete: true, Save: share.Save{Key: key(1)}}} {
 		b := AppendDelete(nil, want.Key)
 		if want.Load {
-			b = AppendLoad(nil, want.Key, want.Epoch, want.Session)
+			b = AppendPart(nil, want.Key, want.Epoch, want.Session, 0)
 		}
 		if got, err := ParseAsk(b); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v, %v, want %+v", got, err, want)
@@ -307,7 +309,7 @@ func TestAsksBetweenNodes(t *testing.T) {
 }
 
 func FuzzParseAsk(f *testing.F) {
-	f.Add(AppendLoad(nil, key(1), 2, 3))
+	f.Add(AppendPart(nil, key(1), 2, 3, 4))
 	f.Add(AppendDelete(nil, key(1)))
 	f.Add(AppendSave(nil, share.Save{Key: key(1), Changes: share.State{Start: 5, Batches: []share.Batch{{First: 7, Last: 9, Status: share.Archiving, DeadLetter: 3, Reason: "r"}}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -31,7 +31,6 @@ func TestLargeStatesAreWrittenInParts(t *testing.T) {
 	for seed := range uint64(6) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		l := newTopic(t)
-		l.m.Extended = true
 		var want share.Stored
 		save := share.Save{Key: key(1), Epoch: 1, Session: 1}
 		for step := range 30 + random.IntN(30) {
@@ -72,38 +71,35 @@ func TestLargeStatesAreWrittenInParts(t *testing.T) {
 // A state beyond the size of a record batch does not stop the others, and the topic is still cut.
 func TestStateLargerThanABatch(t *testing.T) {
 	longtest.FromCI(t, "it writes and replays a state of 70 MB")
-	for _, extended := range []bool{true, false} {
-		l := newTopic(t)
-		l.m.Extended = extended
-		reason := fmt.Sprintf("%1000s", "why")
-		for n := range int64(70) {
-			s := share.Save{Key: key(1), Number: uint64(n + 1)}
-			for offset := n * 1000; offset < (n+1)*1000; offset++ {
-				s.Changes.Batches = append(s.Changes.Batches, share.Batch{First: offset, Last: offset, Status: share.Archiving, Reason: reason})
-			}
-			if err := l.save(s); err != nil {
-				t.Fatal(err)
-			}
+	l := newTopic(t)
+	reason := fmt.Sprintf("%1000s", "why")
+	for n := range int64(70) {
+		s := share.Save{Key: key(1), Number: uint64(n + 1)}
+		for offset := n * 1000; offset < (n+1)*1000; offset++ {
+			s.Changes.Batches = append(s.Changes.Batches, share.Batch{First: offset, Last: offset, Status: share.Archiving, Reason: reason})
 		}
-		large := int64(len(l.records))
-		for n := range uint64(300) {
-			if err := l.save(share.Save{Key: key(2), Number: n + 1, Changes: share.State{Batches: delayedBatches(0, 1000, l.now)}}); err != nil {
-				t.Fatal(err)
-			}
+		if err := l.save(s); err != nil {
+			t.Fatal(err)
 		}
-		for n := uint64(300); extended && l.start < large; n++ {
-			if err := l.save(share.Save{Key: key(2), Number: n + 1}); err != nil || n > 5000 {
-				t.Fatalf("after %d writes the topic begins at %d: %v", n, l.start, err)
-			}
+	}
+	large := int64(len(l.records))
+	for n := range uint64(300) {
+		if err := l.save(share.Save{Key: key(2), Number: n + 1, Changes: share.State{Batches: delayedBatches(0, 1000, l.now)}}); err != nil {
+			t.Fatal(err)
 		}
-		for _, r := range l.records {
-			if len(r.Value) > maxRecordBytes {
-				t.Fatalf("a record has %d bytes", len(r.Value))
-			}
+	}
+	for n := uint64(300); l.start < large; n++ {
+		if err := l.save(share.Save{Key: key(2), Number: n + 1}); err != nil || n > 5000 {
+			t.Fatalf("after %d writes the topic begins at %d: %v", n, l.start, err)
 		}
-		if l.replay(); l.load(key(1), 1).State.Len() != 70_000 {
-			t.Errorf("extended %v: the state is not whole", extended)
+	}
+	for _, r := range l.records {
+		if len(r.Value) > maxRecordBytes {
+			t.Fatalf("a record has %d bytes", len(r.Value))
 		}
+	}
+	if l.replay(); l.load(key(1), 1).State.Len() != 70_000 {
+		t.Error("the state is not whole")
 	}
 }
 
@@ -121,7 +117,6 @@ func TestChangeLargerThanABatchIsRefused(t *testing.T) {
 // A leader that loads a state and fails before it has checked it leaves the state's epoch as it was.
 func TestLoadKeepsTheEpochOfTheState(t *testing.T) {
 	l := newTopic(t)
-	l.m.Extended = true
 	if err := l.save(share.Save{Key: key(1), Epoch: 3, Number: 1, Changes: share.State{Start: 9}}); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +137,7 @@ func TestLargeStatesAreSentInParts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer, err := AppendPartial(nil, loaded, &ask)
+		answer, err := AppendLoaded(nil, loaded, &ask)
 		if err != nil || len(answer) > 2*loadBytes {
 			t.Fatalf("%d bytes, %v", len(answer), err)
 		}

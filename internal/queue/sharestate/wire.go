@@ -10,35 +10,25 @@ import (
 
 // The requests that a node sends to the machine on another node. Integers are big-endian.
 //
-//	load    1  uint8, leader epoch int32, session uint64, key
 //	save    2  uint8, leader epoch int32, session uint64, number uint64, whole state uint8,
 //	           key, changes
 //	delete  3  uint8, key
-//	peek    4  uint8, key
 //	load a part  5  uint8, leader epoch int32, session uint64, first offset int64, key
 //	summary      6  uint8, key
 //
 // Key and changes have the same format as in the topic (coordinator/stored), each after its length
-// (uint32). The answer to "load" and "peek" is a uint8 that says whether the state is known,
-// followed by the state and its leader epoch in the format of changes. From feature level 5 on,
-// "load a part" and "summary" replace these two. Their answers have packed batches (a summary has
-// none), followed by two int64: the number of finished records, and the offset of the next part or
+// (uint32). The answer to "load a part" and "summary" is a uint8 that says whether the state is known,
+// followed by the state and its leader epoch in the format of changes, with packed batches (a summary
+// has none). Then come two int64: the number of finished records, and the offset of the next part or
 // 0. The other answers are empty.
 const (
-	opLoad byte = iota + 1
-	opSave
-	opDelete
-	opPeek
-	opPart
-	opSummary
+	opSave    byte = 2
+	opDelete  byte = 3
+	opPart    byte = 5
+	opSummary byte = 6
 )
 
 var errShort = errors.New("a request about the state of a share group ends early")
-
-// AppendLoad encodes the arguments of [Machine.Load].
-func AppendLoad(b []byte, k share.Key, epoch int32, session uint64) []byte {
-	return appendKey(appendSession(append(b, opLoad), epoch, session), k)
-}
 
 func appendSession(b []byte, epoch int32, session uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(b, uint32(epoch)), session)
@@ -52,32 +42,27 @@ func AppendSave(b []byte, s share.Save) []byte {
 	if s.Reset {
 		reset = 1
 	}
-	return appendState(appendKey(append(b, reset), s.Key), s.Changes, 0)
+	return appendSized(appendKey(append(b, reset), s.Key), stateValue(s.Changes, 0).Append)
 }
 
 // AppendDelete encodes the arguments of [Machine.Delete].
 func AppendDelete(b []byte, k share.Key) []byte { return appendKey(append(b, opDelete), k) }
 
-// AppendPeek encodes the arguments of [Machine.Peek].
-func AppendPeek(b []byte, k share.Key) []byte { return appendKey(append(b, opPeek), k) }
-
-// AppendPart is like AppendLoad, but asks only for the part of the state that begins at the offset
-// from.
+// AppendPart encodes the arguments of [Machine.Load]. It asks for the part of the state that begins
+// at the offset from.
 func AppendPart(b []byte, k share.Key, epoch int32, session uint64, from int64) []byte {
 	return appendKey(binary.BigEndian.AppendUint64(appendSession(append(b, opPart), epoch, session), uint64(from)), k)
 }
 
-// AppendSummary is like AppendPeek, but asks for the state without its batches.
+// AppendSummary encodes the arguments of [Machine.Peek]. It asks for the state without its batches.
 func AppendSummary(b []byte, k share.Key) []byte { return appendKey(append(b, opSummary), k) }
 
 // Ask is a decoded request of another node. If Load, Delete and Peek are all false, it is a save.
 type Ask struct {
 	share.Save
 	Load, Delete, Peek bool
-	// Partial makes a load return only a part of the batches, from the offset From on. It makes a
-	// peek return no batches.
-	Partial bool
-	From    int64
+	// From is the offset at which the part begins that a load returns to another node.
+	From int64
 }
 
 // ParseAsk reads what the functions above have written.
@@ -87,24 +72,25 @@ func ParseAsk(b []byte) (a Ask, err error) {
 	}
 	op := b[0]
 	b = b[1:]
-	if op != opDelete && op != opPeek && op != opSummary {
+	if op != opDelete && op != opSummary {
 		if len(b) < 12 {
 			return a, errShort
 		}
 		a.Epoch, a.Session, b = int32(binary.BigEndian.Uint32(b)), binary.BigEndian.Uint64(b[4:]), b[12:]
 	}
 	switch op {
-	case opLoad, opDelete, opPeek:
-		a.Load, a.Delete, a.Peek = op == opLoad, op == opDelete, op == opPeek
+	case opDelete:
+		a.Delete = true
 		a.Key, b, err = parseKey(b)
 	case opSummary:
-		a.Peek, a.Partial = true, true
+		a.Peek = true
 		a.Key, b, err = parseKey(b)
 	case opPart:
 		if len(b) < 8 {
 			return a, errShort
 		}
-		a.Load, a.Partial, a.From = true, true, int64(binary.BigEndian.Uint64(b))
+		a.Load = true
+		a.From = int64(binary.BigEndian.Uint64(b))
 		a.Key, b, err = parseKey(b[8:])
 	case opSave:
 		if len(b) < 9 {
@@ -123,20 +109,11 @@ func ParseAsk(b []byte) (a Ask, err error) {
 	return a, err
 }
 
-// AppendLoaded encodes the answer of [Machine.Load].
-func AppendLoaded(b []byte, l Loaded) []byte {
-	known, s := byte(0), share.State{}
-	if l.Known {
-		known, s = 1, l.State.State()
-	}
-	return appendState(append(b, known), s, l.Epoch)
-}
-
-// loadBytes is the approximate size of the batches in one answer to a partial load.
+// loadBytes is the approximate size of the batches in one answer to a load.
 const loadBytes = 256 << 10
 
-// AppendPartial encodes the answer to a request that is Partial.
-func AppendPartial(b []byte, l Loaded, ask *Ask) ([]byte, error) {
+// AppendLoaded encodes the answer to a load or a peek.
+func AppendLoaded(b []byte, l Loaded, ask *Ask) ([]byte, error) {
 	known, v, next := byte(0), stateValue(share.State{}, l.Epoch), int64(0)
 	if l.Known {
 		known, v = 1, stateValue(l.State.Head(), l.Epoch)
@@ -155,7 +132,7 @@ func AppendPartial(b []byte, l Loaded, ask *Ask) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(l.Finished)), uint64(next)), nil
 }
 
-// ParseLoaded reads what AppendLoaded or AppendPartial has written, and adds it to a state. next is
+// ParseLoaded reads what AppendLoaded has written, and adds it to a state. next is
 // where the next part begins, or 0.
 func ParseLoaded(b []byte, into *share.Stored) (l Loaded, next int64, err error) {
 	if len(b) == 0 {
@@ -165,13 +142,13 @@ func ParseLoaded(b []byte, into *share.Stored) (l Loaded, next int64, err error)
 	if err != nil {
 		return l, 0, err
 	}
+	if len(rest) != 16 {
+		return l, 0, errShort
+	}
 	into.Apply(s)
 	into.Epoch = v.LeaderEpoch - v.EpochsBehind
-	l = Loaded{State: into, Known: b[0] != 0, Epoch: v.LeaderEpoch, Finished: into.Finished()}
-	if len(rest) == 16 {
-		l.Finished, next = int64(binary.BigEndian.Uint64(rest)), int64(binary.BigEndian.Uint64(rest[8:]))
-	}
-	return l, next, nil
+	l = Loaded{State: into, Known: b[0] != 0, Epoch: v.LeaderEpoch, Finished: int64(binary.BigEndian.Uint64(rest))}
+	return l, int64(binary.BigEndian.Uint64(rest[8:])), nil
 }
 
 func appendKey(b []byte, k share.Key) []byte {
@@ -183,10 +160,6 @@ func stateValue(s share.State, epoch int32) stored.ShareUpdateValue {
 		LeaderEpoch: epoch, StartOffset: s.Start, DeliveryComplete: -1, Batches: toStored(s.Batches),
 		ShareLetters: toStoredProducer(s.Producer, s.NextDeadLetter),
 	}
-}
-
-func appendState(b []byte, s share.State, epoch int32) []byte {
-	return appendSized(b, stateValue(s, epoch).Append)
 }
 
 // appendSized appends content after its length.

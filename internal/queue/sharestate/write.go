@@ -16,17 +16,14 @@ const (
 	maxRecordBytes = MaxBatchBytes - 1<<20
 )
 
-// recordBytes returns an upper bound for the size of a record in Kafka's format. texts is the total
-// length of the strings in its batches.
-func recordBytes(batches, texts int) int { return 64*batches + texts }
-
+// changeBytes returns an upper bound for the size of the changes as a record in Kafka's format.
 func changeBytes(changes *share.State) int {
 	texts := 0
 	for i := range changes.Batches {
 		b := &changes.Batches[i]
 		texts += len(b.Reason) + len(b.Owner) + len(b.Transaction.ID)
 	}
-	return recordBytes(len(changes.Batches), texts)
+	return 64*len(changes.Batches) + texts
 }
 
 // A state that takes more than partBytes when it is packed is written in parts of about that size.
@@ -41,7 +38,7 @@ const packFrom = 256
 // snapshots proportional to the changes.
 func (m *Machine) write(now time.Time, p *partition, changes share.State, out *machine.Effects) {
 	due := p.updates+len(changes.Batches) >= p.state.Len()
-	if due && m.fitsOneRecord(p) {
+	if due && p.fitsOneRecord() {
 		m.writeSnapshot(now, p, out)
 		return
 	}
@@ -54,20 +51,15 @@ func (m *Machine) write(now time.Time, p *partition, changes share.State, out *m
 	}
 }
 
-func (m *Machine) fitsOneRecord(p *partition) bool {
-	if m.Extended {
-		return p.state.Bytes() <= partBytes
-	}
-	return recordBytes(p.state.Len(), p.state.Bytes()) <= maxRecordBytes
-}
+func (p *partition) fitsOneRecord() bool { return p.state.Bytes() <= partBytes }
 
 func (m *Machine) writeUpdate(p *partition, batches []share.Batch, part stored.SharePart, out *machine.Effects) {
 	m.written += int64(1 + len(batches))
 	v := stored.ShareUpdateValue{
 		SnapshotEpoch: p.snapshots, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(), DeliveryComplete: -1,
-		ShareLetters: p.storedDeadLetters(), ShareExtension: m.extension(p, part),
+		ShareLetters: p.storedDeadLetters(), ShareExtension: p.extension(part),
 	}
-	if m.Extended && (part != stored.ShareWhole || len(batches) > packFrom) {
+	if part != stored.ShareWhole || len(batches) > packFrom {
 		v.Packed = share.Pack(nil, batches)
 	} else {
 		v.Batches = toStored(batches)
@@ -95,14 +87,13 @@ func (m *Machine) snapshotValue(now time.Time, p *partition, part stored.SharePa
 	return stored.ShareSnapshotValue{
 		SnapshotEpoch: p.snapshots + 1, StateEpoch: p.resets, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(),
 		CreateMillis: p.created, WriteMillis: now.UnixMilli(), DeliveryComplete: int32(min(p.state.Finished(), math.MaxInt32)),
-		ShareLetters: p.storedDeadLetters(), ShareExtension: m.extension(p, part),
+		ShareLetters: p.storedDeadLetters(), ShareExtension: p.extension(part),
 	}
 }
 
-// writePart writes the next part of a large state's snapshot. Below feature level 5 such a state
-// gets no snapshot, so the topic grows.
+// writePart writes the next part of a large state's snapshot.
 func (m *Machine) writePart(now time.Time, p *partition, bytes int, out *machine.Effects) {
-	if !m.Extended || p.state.Err() != nil {
+	if p.state.Err() != nil {
 		return
 	}
 	if !p.copying {
@@ -137,8 +128,8 @@ func (m *Machine) endSnapshot(p *partition) {
 	m.bySnapshot.MoveToFront(p.at)
 }
 
-func (m *Machine) extension(p *partition, part stored.SharePart) stored.ShareExtension {
-	if !m.Extended || p.state.Start() == notBegun {
+func (p *partition) extension(part stored.SharePart) stored.ShareExtension {
+	if p.state.Start() == notBegun {
 		return stored.ShareExtension{}
 	}
 	return stored.ShareExtension{EpochsBehind: p.leaderEpoch - p.state.Epoch, Part: part}
@@ -162,7 +153,7 @@ const slackRecords = 10_000
 func (m *Machine) prune(now time.Time, out *machine.Effects) {
 	oldest := func() *partition { return m.bySnapshot.Front().Value.(*partition) }
 	if first := oldest(); m.written-first.snapshot.written > slackRecords+3*int64(len(m.partitions)+m.batches) {
-		if m.fitsOneRecord(first) {
+		if first.fitsOneRecord() {
 			m.writeSnapshot(now, first, out)
 		} else {
 			m.writePart(now, first, partBytes, out)

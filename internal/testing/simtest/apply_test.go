@@ -10,21 +10,16 @@ import (
 
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/gateway/declare"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/storetest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// declaringCluster starts three nodes that offer feature levels up to a limit, or all if that is zero.
-func declaringCluster(t *testing.T, level uint16) amqpCluster {
+// declaringCluster starts three nodes.
+func declaringCluster(t *testing.T) amqpCluster {
 	c := amqpCluster{t: t, Cluster: New(Config{Seed: 1, Nodes: 3, SQS: true, Store: storetest.New()})}
 	t.Cleanup(func() { c.must(c.Close()) })
-	for _, n := range c.nodes {
-		n.MaxFeatureLevel = level
-	}
 	c.heal()
-	wait.For(t.Context(), 5*time.Second) // for the level to rise
 	return c
 }
 
@@ -48,7 +43,7 @@ func (c amqpCluster) apply(n *Node, file string) (apply.Report, error) {
 
 func TestSameFileAtAllNodesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := declaringCluster(t, 0)
+		c := declaringCluster(t)
 		for _, file := range []string{
 			"{topics: [{name: orders, partitions: 1}], sqs_queues: [{name: uploads}]}",
 			"topics: [{name: orders, partitions: 2}]",
@@ -68,7 +63,7 @@ func TestSameFileAtAllNodesAtOnce(t *testing.T) {
 
 func TestTurningTieringOffIsARisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := declaringCluster(t, 0)
+		c := declaringCluster(t)
 		for _, on := range []string{"true", "false", "true"} {
 			plan, err := c.apply(c.Node(1), "topics: [{name: orders, configs: {remote.log.delete.on.disable: true, remote.storage.enable: "+on+"}}]")
 			if err != nil || (plan.Risks() == nil) != (on == "true") {
@@ -79,24 +74,21 @@ func TestTurningTieringOffIsARisk(t *testing.T) {
 	})
 }
 
-func TestLastUpgradedNodeAppliesItsFile(t *testing.T) {
+func TestRestartedNodeAppliesItsFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := declaringCluster(t, declare.Level-1)
+		c := declaringCluster(t)
 		_, err := c.apply(c.Node(1), "topics: [{name: old}]")
 		c.must(err)
 		wanted, err := declared.Read(strings.NewReader("queues: [{name: emails}]"), nil)
 		c.must(err)
-		for _, n := range c.nodes {
-			c.must(n.Stop())
-			n.MaxFeatureLevel = 0
-			c.must(n.Start())
-			<-n.current().opened
-			c.must(n.Failure())
-			c.must(n.server().Apply(t.Context(), wanted, len(c.nodes), false))
-			c.heal()
-			if applied := n.Local().Image().Topic("emails") != nil; applied != (n.ID == 3) {
-				t.Errorf("after the upgrade of node %d, applied is %v", n.ID, applied)
-			}
+		n := c.Node(1)
+		c.must(n.Stop())
+		c.must(n.Start())
+		<-n.current().opened
+		c.must(n.Failure())
+		c.must(n.server().Apply(t.Context(), wanted, len(c.nodes), false))
+		if n.Local().Image().Topic("emails") == nil {
+			t.Error("the file is not applied")
 		}
 	})
 }

@@ -114,7 +114,7 @@ type charts struct {
 
 func chartsOf(h queueapi.Hour, all ...chart) (c charts) {
 	if len(h.Silent) > 0 {
-		c.Missing = fmt.Sprintf("The figures of %s are missing. A node sends none if it is down, runs an older release, or has console.enable=false.", admin.NodesText(h.Silent))
+		c.Missing = fmt.Sprintf("The figures of %s are missing. A node sends none if it is down or has console.enable=false.", admin.NodesText(h.Silent))
 	}
 	for _, one := range all {
 		if one.points = h.Points; len(h.Points) > 0 {

@@ -107,11 +107,6 @@ func (r *request) jobPage() error {
 		return err
 	}
 	p := page{Template: "job", Title: "Job " + name.String(), Section: "queues"}
-	if !r.queues.HasEntries() { // only its record can be shown
-		return r.page(p, jobView{Queue: q, ShownJob: &admin.ShownJob{Name: name, Record: &admin.Record{}, Notes: []string{
-			"Its state and the buttons that change it appear once every node runs this release. Until then, use the lists of its queue.",
-		}}})
-	}
 	job, err := r.queues.Job(r.ctx, r.caller, queuewire.JobCall{Name: name, Group: q.Group})
 	if err != nil {
 		return err

@@ -131,7 +131,7 @@ func (r *request) findJobs(view *jobsView) error {
 	if err != nil {
 		return err
 	}
-	if view.State == queuewire.Delayed.String() && view.Query == "" && r.get("before")+r.get("after") == "" && r.queues.HasEntries() {
+	if view.State == queuewire.Delayed.String() && view.Query == "" && r.get("before")+r.get("after") == "" {
 		return r.findDue(view)
 	}
 	scan := jobs.Query{Selection: s, Backward: r.get("before") != "", CountBefore: true, Partial: true, Most: rowsOfPage, Within: searchWithin}

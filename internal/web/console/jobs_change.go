@@ -106,8 +106,8 @@ func (a jobAction) run(r *request) error {
 		return err
 	}
 	action := jobs.Action{Redrive: !a.Danger, Republish: r.get("republish") != ""}
-	run := func(ctx context.Context, c *admin.Client, progress func(int64)) (string, error) {
-		cluster := r.clusterOf(ctx, c)
+	run := func(ctx context.Context, _ *admin.Client, progress func(int64)) (string, error) {
+		cluster := r.queues.Cluster(ctx, r.caller)
 		steps := jobs.Steps{Progress: func(changed queuewire.ChangedJobs) { progress(reached(changed)) }}
 		changed, err := steps.Run(ctx, func(at queuewire.JobsCursor, most int) (queuewire.ChangedJobs, error) {
 			return jobs.Change(ctx, cluster, s, action, at, most)

@@ -86,7 +86,7 @@ func (r *request) health() error {
 		view.Errors = append(view.Errors, "The nodes cannot be checked. "+errorText(clusterErr))
 	}
 	if len(active.silent) > 0 {
-		view.Errors = append(view.Errors, "It is not known whether the groups on "+admin.NodesText(active.silent)+" are stuck or fall behind. A node does not tell that if it is down or runs an older release.")
+		view.Errors = append(view.Errors, "It is not known whether the groups on "+admin.NodesText(active.silent)+" are stuck or fall behind. A node does not tell that if it is down.")
 	}
 	if queuesErr != nil {
 		view.Errors = append(view.Errors, "The queues cannot be checked. "+errorText(queuesErr))

@@ -176,7 +176,7 @@ const manyQueues = 200
 func (r *request) pageByName() (*list[queueRow], error) {
 	how := queueListing
 	how.Default = "name"
-	if order := strings.TrimPrefix(r.get("sort"), "-"); order != "" && order != how.Default || !r.queues.HasEntries() {
+	if order := strings.TrimPrefix(r.get("sort"), "-"); order != "" && order != how.Default {
 		return nil, nil
 	}
 	index, err := admin.IndexQueues(r.ctx, r.admin)

@@ -95,16 +95,8 @@ func (r *request) connect(ctx context.Context, opts ...kgo.Opt) (*admin.Client, 
 	return r.console.cfg.Admin.Connect(ctx, r.caller, opts...)
 }
 
-// clusterOf returns the cluster as package jobs needs it, with the caller's rights. The client is for feature levels below 8.
-func (r *request) clusterOf(ctx context.Context, client *admin.Client) jobs.Cluster {
-	if !r.queues.HasEntries() {
-		return client.Cluster()
-	}
-	return r.queues.Cluster(ctx, r.caller)
-}
-
-// cluster is clusterOf for the time of the request.
-func (r *request) cluster() jobs.Cluster { return r.clusterOf(r.ctx, r.admin) }
+// cluster returns the cluster as package jobs needs it, with the caller's rights, for the time of the request.
+func (r *request) cluster() jobs.Cluster { return r.queues.Cluster(r.ctx, r.caller) }
 
 // formCopies is how many copies of a body the parsing of a form makes.
 const formCopies = 3

@@ -66,7 +66,7 @@ func (r *request) usersPage() error {
 		}
 		var keys []accesskey.Key
 		if r.may(queue.OpAlterCluster, "", "") {
-			keys, _ = admin.AccessKeys(r.ctx, r.admin, "") // a cluster that is being upgraded has none yet
+			keys, _ = admin.AccessKeys(r.ctx, r.admin, "") // the users are shown even if their keys cannot be listed
 		}
 		for _, key := range keys {
 			row := byName[key.User]

@@ -25,15 +25,14 @@ func showConnection(c amqp.Connection) object {
 		"peer_host": c.Peer.Addr(), "peer_port": c.Peer.Port(), "protocol": "AMQP 0-9-1", "type": "network",
 		"user_provided_name": c.Label, "client_properties": properties,
 	}
-	if t := c.Terms; t != nil {
-		shown["host"], shown["port"] = t.Local.Addr(), t.Local.Port()
-		shown["ssl"] = t.TLS
-		shown["auth_mechanism"] = t.Mechanism
-		shown["timeout"] = t.Heartbeat
-		shown["frame_max"] = t.FrameMax
-		shown["channel_max"] = t.ChannelMax
-		shown["connected_at"] = t.SinceMillis
-	}
+	t := c.Terms
+	shown["host"], shown["port"] = t.Local.Addr(), t.Local.Port()
+	shown["ssl"] = t.TLS
+	shown["auth_mechanism"] = t.Mechanism
+	shown["timeout"] = t.Heartbeat
+	shown["frame_max"] = t.FrameMax
+	shown["channel_max"] = t.ChannelMax
+	shown["connected_at"] = t.SinceMillis
 	return shown
 }
 
@@ -43,12 +42,10 @@ func showChannel(c *amqp.Connection, ch amqp.Channel) object {
 		"consumer_count": ch.Consumers, "messages_unacknowledged": ch.Unacknowledged, "state": "running",
 		"connection_details": object{"name": c.Name, "peer_host": c.Peer.Addr(), "peer_port": c.Peer.Port()},
 	}
-	if c.Terms != nil {
-		shown["prefetch_count"] = ch.Prefetch
-		shown["global_prefetch_count"] = ch.PrefetchAll
-		shown["confirm"] = ch.Confirms
-		shown["transactional"] = ch.Transactional
-	}
+	shown["prefetch_count"] = ch.Prefetch
+	shown["global_prefetch_count"] = ch.PrefetchAll
+	shown["confirm"] = ch.Confirms
+	shown["transactional"] = ch.Transactional
 	return shown
 }
 

@@ -115,9 +115,6 @@ func (r *request) importEntry(ctx context.Context, e applied.Entry, m applied.Mo
 
 // importUser never changes the password of a user that exists.
 func (r *request) importUser(ctx context.Context, u *applied.User) (o applied.Outcome, _ error) {
-	if stores := r.service.NeedsLevel(queueapi.PoliciesLevel) == nil; !stores {
-		return applied.Outcome{Result: applied.Skipped, Detail: applied.NoUsersYet}, nil
-	}
 	found, err := r.Admin.Users(ctx, r.caller, u.Name)
 	if len(found) > 0 {
 		return u.Outcome(true), nil
@@ -135,8 +132,7 @@ func (r *request) readPlan() (plan *rabbitdefs.Plan, _ error) {
 		return nil, err
 	}
 	patterns := rabbitdefs.NewPatterns
-	// A cluster that cannot store policies applies them to the file's queues, which needs no further right.
-	if r.service.NeedsLevel(queueapi.PoliciesLevel) == nil && !r.service.May(r.caller, queueapi.Need{Op: queueapi.OpAlterCluster}) {
+	if !r.service.May(r.caller, queueapi.Need{Op: queueapi.OpAlterCluster}) {
 		patterns = rabbitdefs.UnreadPatterns
 	}
 	err = r.withBody(maxLargeBody, func(body []byte) (err error) {

@@ -10,8 +10,6 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/apply"
-	"github.com/fanfold/fanfold/internal/gateway/amqp"
-	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Node is what the health checks ask.
@@ -96,16 +94,10 @@ func (r *request) mayStop() error {
 
 // featureFlags has the flags of RabbitMQ that clients ask for, and those that an import needs.
 func (r *request) featureFlags() error {
-	from := func(level uint16) string {
-		if r.service.NeedsLevel(level) != nil {
-			return "disabled"
-		}
-		return "enabled"
-	}
 	return r.answerObjects([]object{
 		{"name": "quorum_queue", "state": "enabled"},
-		{"name": "stream_queue", "state": from(queueapi.PoliciesLevel)},
-		{"name": apply.PoliciesFlag, "state": from(queueapi.PoliciesLevel)},
-		{"name": apply.AboutFlag, "state": from(amqp.DetailsLevel)},
+		{"name": "stream_queue", "state": "enabled"},
+		{"name": apply.PoliciesFlag, "state": "enabled"},
+		{"name": apply.AboutFlag, "state": "enabled"},
 	})
 }

@@ -24,13 +24,12 @@ type Death struct {
 	Time          time.Time
 	Exchange      string  // where the dead letter goes
 	Key           *string // nil: it keeps its routing keys
-	CountsOn      bool    // in an x-death that a client has published; otherwise that is replaced
 }
 
 // DeadLetter returns the message as the dead-letter exchange gets it. cycle has the queues that it must
 // not reach again, because no client has rejected or published it since it was there.
 func (m *Message) DeadLetter(d Death) (dead *Message, cycle []string) {
-	deaths, recent := m.deaths(d.CountsOn)
+	deaths, recent := m.deaths()
 	set := frame.Table{"x-last-death-queue": d.Queue, "x-last-death-reason": d.Reason, "x-last-death-exchange": m.Exchange}
 	if len(deaths) == 0 {
 		set["x-first-death-queue"], set["x-first-death-reason"], set["x-first-death-exchange"] = d.Queue, d.Reason, m.Exchange
@@ -67,10 +66,7 @@ func (m *Message) DeadLetter(d Death) (dead *Message, cycle []string) {
 
 // deaths returns the entries of x-death, and how many of the first ones the broker has written since the message
 // was published.
-func (m *Message) deaths(ofClient bool) (all []frame.Table, recent int) {
-	if !m.Died && !ofClient {
-		return nil, 0
-	}
+func (m *Message) deaths() (all []frame.Table, recent int) {
 	value, _ := m.Header("x-death")
 	entries, _ := value.([]any)
 	for _, one := range entries {

@@ -103,8 +103,8 @@ func (m *Message) diedLast(letter []record.RecordHeader) bool {
 
 // alive undoes DeadLetter.
 func (m *Message) alive() *Message {
-	deaths, recent := m.deaths(false)
-	if len(deaths) == 0 {
+	deaths, recent := m.deaths()
+	if !m.Died || len(deaths) == 0 {
 		return m
 	}
 	last, earlier := deaths[0], deaths[1:]

@@ -46,8 +46,8 @@ func asDelivered(headers []record.RecordHeader) string {
 
 func TestRevive(t *testing.T) {
 	now := time.Unix(1700000000, 0)
-	parked := Death{Queue: "orders", Reason: Rejected, Time: now, Exchange: "failed", Key: new("parked"), CountsOn: true}
-	back := Death{Queue: "retry", Reason: Expired, Time: now, Exchange: "shop", Key: new("order.paid"), CountsOn: true}
+	parked := Death{Queue: "orders", Reason: Rejected, Time: now, Exchange: "failed", Key: new("parked")}
+	back := Death{Queue: "retry", Reason: Expired, Time: now, Exchange: "shop", Key: new("order.paid")}
 	m := Message{Exchange: "shop", Key: "order.paid"}
 	m.Properties[frame.Priority], m.Properties[frame.Expiration] = []byte{7}, []byte("60000")
 	m.SetHeaders(frame.Table{"retries": int32(2), "CC": []any{"audit"}})

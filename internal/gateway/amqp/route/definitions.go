@@ -35,7 +35,7 @@ type Queue struct {
 	Durable, Exclusive, AutoDelete bool
 	Arguments                      frame.Table
 	// Policy has arguments that take effect in place of those above. A later declaration need not repeat them.
-	// They never change: they are the default type of the virtual host, or what an import has set below feature level 9.
+	// They never change: they are the default type of the virtual host, or what an import of release 0.3 has set.
 	Policy frame.Table
 	// Applied has the arguments of the stored policies. They take effect in place of both.
 	Applied frame.Table

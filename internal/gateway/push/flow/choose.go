@@ -16,7 +16,7 @@ func (f *Flow) Room(now time.Time) (jobs, look int, after time.Duration) {
 	}
 	// A look costs as much as a take, so it is left out while jobs succeed and a take in vain does no harm.
 	expected := now.Sub(f.lastDue) < pauses.Max+2*f.Spacing && (f.HasRate || f.streak.failures >= leastPatience)
-	if jobs > 0 && !f.NoLooks && !f.refusing && (f.skipped > 0 || expected) {
+	if jobs > 0 && !f.refusing && (f.skipped > 0 || expected) {
 		look = min(jobs+4*f.skipped, mostLookedAt)
 	}
 	return jobs, look, time.Minute
@@ -25,7 +25,7 @@ func (f *Flow) Room(now time.Time) (jobs, look int, after time.Duration) {
 // searches reports whether a breaker chooses its next probe.
 func (f *Flow) searches(now time.Time, b *breaker) bool {
 	switch {
-	case b.pause == nil, b == &f.endpoint && (f.refusing || f.NoLooks):
+	case b.pause == nil, b == &f.endpoint && f.refusing:
 		return false
 	case b == &f.endpoint && f.streak.keyRecurs: // each key may have a limit of its own
 		return true

@@ -18,8 +18,6 @@ type Config struct {
 	Spacing time.Duration // between two jobs at the queue's rate; 0: it has none
 	Grace   time.Duration // how long failures of 502 and above are an outage if nothing else can be tried
 	HasRate bool          // the queue or its keys have one, which each job that is taken in vain uses up
-	// NoLooks says that the caller cannot look at jobs. Then the next jobs serve as the endpoint's probes.
-	NoLooks bool
 }
 
 // Place names a job.

@@ -46,7 +46,7 @@ func TestApplyCountsIndirectRemovals(t *testing.T) {
 		"a single consumer":        {"amqp_queues: [{name: q, arguments: {x-single-active-consumer: true}}]", "topics: [{name: q, partitions: 3}]", "single active"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 0, func(s simulation) {
+			simulate(t, func(s simulation) {
 				s.withThreeRecords(c.first)
 				s.applies(c.second, false, c.risk)
 			})
@@ -55,7 +55,7 @@ func TestApplyCountsIndirectRemovals(t *testing.T) {
 }
 
 func TestApplyCountsHeldJobs(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.applies("queues: [{name: q, max_deliveries: 1}]", false, "")
 		c := s.at(1)
 		c.send("a b")
@@ -68,7 +68,7 @@ func TestApplyCountsHeldJobs(t *testing.T) {
 }
 
 func TestApplyCountsForAQueueThatCameAfterThePlan(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		_, carryOut := s.plan("queues: [{name: q, ttl: 1s}]", false)
 		s.withThreeRecords("queues: [{name: q}]")
 		if err := carryOut(); !strings.Contains(fmt.Sprint(err), "removes 3 jobs") || s.waitingIn("q") != 3 {
@@ -78,7 +78,7 @@ func TestApplyCountsForAQueueThatCameAfterThePlan(t *testing.T) {
 }
 
 func TestRemovalsFollowTheConfigsOfTheLeader(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.withThreeRecords("topics: [{name: q, replicas: 1}]")
 		asked := s.Node(1).Queues().Definitions().Topic("q").Partitions[0].Replicas[0].Node%3 + 1
 		api := s.Node(asked).Queues()
@@ -96,7 +96,7 @@ func TestApplyCountsDeadLettersThatLoseTheirRoute(t *testing.T) {
 		route = "exchanges: [{name: %[1]s, type: fanout}]\namqp_queues: [{name: q}, {name: %[1]s}]\nbindings: [{source: %[1]s, queue: %[1]s}]"
 		lost  = `up to 3 jobs of queue "q" (expiry)`
 	)
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.withThreeRecords(fmt.Sprintf(to+route, "x"))
 		s.risks(fmt.Sprintf(to, "typo"), lost)
 		s.risks("exchanges: [{name: x, absent: true}]", lost)
@@ -110,7 +110,7 @@ func TestApplyCountsDeadLettersThatLoseTheirRoute(t *testing.T) {
 }
 
 func TestApplyCountsWhatGoesWithTheLastBinding(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.applies(`exchanges: [{name: later, type: x-delayed-message, auto_delete: true, arguments: {x-delayed-type: fanout}}]
 amqp_queues: [{name: q}]
 bindings: [{source: later, queue: q}]`, false, "")
@@ -122,7 +122,7 @@ bindings: [{source: later, queue: q}]`, false, "")
 }
 
 func TestApplyCountsALargeFile(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		var groups []string
 		for i := range 300 {
 			groups = append(groups, fmt.Sprintf("{name: g%0200d, configs: {consumer.session.timeout.ms: 50000}}", i))

@@ -71,7 +71,7 @@ func TestApplyCountsWhatAFileRemoves(t *testing.T) {
 		"more partitions": {first: plain, second: "topics: [{name: q, partitions: 30}]", left: 5},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 0, func(s simulation) {
+			simulate(t, func(s simulation) {
 				s.applies(c.first, false, "")
 				client := s.at(1)
 				client.send("a b c d e")
@@ -84,7 +84,7 @@ func TestApplyCountsWhatAFileRemoves(t *testing.T) {
 }
 
 func TestApplyCountsRecordsAndGuardsAStream(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.applies("amqp_queues: [{name: q, arguments: {x-queue-type: stream}}]", false, "")
 		s.at(1).send("a b c")
 		s.pass(time.Minute)
@@ -101,7 +101,7 @@ func TestApplyCountsRecordsAndGuardsAStream(t *testing.T) {
 }
 
 func TestApplyCountsWhatTheRetentionOfTheClusterRemoves(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.applies("queues: [{name: q, configs: {fanfold.retention.spare: false}}]", false, "")
 		s.at(1).send("a b c")
 		s.pass(time.Minute)
@@ -111,7 +111,7 @@ func TestApplyCountsWhatTheRetentionOfTheClusterRemoves(t *testing.T) {
 }
 
 func TestApplyKeepsJobsThatCameAfterThePlan(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("q", nil)
 		plan, carryOut := s.plan("queues: [{name: q, max_length: 1, overflow: drop-oldest}]", false)
@@ -126,7 +126,7 @@ func TestApplyKeepsJobsThatCameAfterThePlan(t *testing.T) {
 }
 
 func TestApplyCountsPartitionsThatComeBeforeAHigherLimit(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.applies("queues: [{name: q, partitions: 1, max_length: 4, overflow: drop-oldest}]", false, "")
 		c := s.at(1)
 		c.send("a b c d")
@@ -136,7 +136,7 @@ func TestApplyCountsPartitionsThatComeBeforeAHigherLimit(t *testing.T) {
 }
 
 func TestApplyCountsTheDelayedMessagesOfAnExchange(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.applies("exchanges: [{name: now}, {name: later, type: x-delayed-message, arguments: {x-delayed-type: fanout}}]", false, "")
 		must(t, s.at(1).publish("later", "", rabbit.Publishing{Headers: rabbit.Table{"x-delay": 3_600_000}}))
 		s.pass(5 * time.Second)
@@ -145,7 +145,7 @@ func TestApplyCountsTheDelayedMessagesOfAnExchange(t *testing.T) {
 }
 
 func TestTheWidthOfANumberDoublesNoBinding(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		const file = "bindings: [{source: amq.headers, queue: q, arguments: {version: 2}, absent: %t}]"
 		wantBindings := func(n int) {
 			t.Helper()

@@ -84,7 +84,7 @@ func TestAClientThatNeverClosesIsCutOff(t *testing.T) {
 }
 
 func TestChannelMaxLimitsOpenChannelsAndNotTheirNumbers(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.wired(1)
 		open := func(number uint16) error {
 			return c.Do(s.t.Context(), frame.Begin(nil, number, frame.ChannelOpen).Short(""))

@@ -13,7 +13,6 @@ import (
 	rabbit "github.com/rabbitmq/amqp091-go"
 
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -25,14 +24,16 @@ type simulation struct {
 	t *testing.T
 }
 
-// simulate runs a test at a feature level, or with 0 at the highest.
-func simulate(t *testing.T, level uint16, test func(simulation)) {
+func simulate(t *testing.T, test func(simulation)) { simulateFrom(t, "", test) }
+
+// simulateFrom starts the nodes on the disks in an archive, unless that is "".
+func simulateFrom(t *testing.T, archive string, test func(simulation)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := simulation{simtest.New(simtest.Config{Seed: 1, Nodes: 3, AMQP: true, Metrics: true}), t}
 		t.Cleanup(func() { must(t, s.Close()) })
-		for id := range int32(3) {
-			s.Node(id + 1).MaxFeatureLevel = level
+		if archive != "" {
+			must(t, s.LoadDisks(t.Context(), archive))
 		}
 		must(t, s.Start())
 		s.heal()
@@ -59,7 +60,7 @@ func (s simulation) exists(name string) bool {
 }
 
 func TestDeclarationsAtOnceDisturbNoMessage(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		var wg sync.WaitGroup
 		for i := range 6 {
 			c := s.at(i%3 + 1)
@@ -75,16 +76,16 @@ func TestDeclarationsAtOnceDisturbNoMessage(t *testing.T) {
 	})
 }
 
-// The queues are declared at the feature level of the last release, too.
+// Each archive has an empty queue q of its type, declared at feature level 7.
 func TestOnlyAClassicQueueKeepsAFailingMessageInFront(t *testing.T) {
-	for _, level := range []uint16{node.QueueEntriesLevel - 1, 0} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			simulate(t, level, func(s simulation) {
-				c := s.at(1)
-				for _, kind := range [][2]string{{"classic", "bad bad bad bad bad bad"}, {"quorum", "bad bad bad A B bad"}} {
-					c.declare("q", rabbit.Table{"x-queue-type": kind[0]})
+	for kind, order := range map[string]string{"classic": "bad bad bad bad bad bad", "quorum": "bad bad bad A B bad"} {
+		for age, archive := range map[string]string{"new": "", "upgraded": "testdata/level-7-" + kind + ".tar.gz"} {
+			t.Run(age+" "+kind, func(t *testing.T) {
+				simulateFrom(t, archive, func(s simulation) {
+					c := s.at(1)
+					c.declare("q", rabbit.Table{"x-queue-type": kind})
 					c.send("bad A B")
-					for want := range strings.FieldsSeq(kind[1]) {
+					for want := range strings.FieldsSeq(order) {
 						s.pass(time.Second)
 						if d := c.get(want); want == "bad" {
 							c.ok(d.Reject(true))
@@ -92,15 +93,14 @@ func TestOnlyAClassicQueueKeepsAFailingMessageInFront(t *testing.T) {
 							c.ok(d.Ack(false))
 						}
 					}
-					c.ok(errOf(c.QueueDelete("q", false, false, false)))
-				}
+				})
 			})
-		})
+		}
 	}
 }
 
 func TestAFullQueueHoldsUpOnlyItsOwnDeadLetters(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("q", rabbit.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
 		c.declare("other", nil)
@@ -125,7 +125,7 @@ func TestAFullQueueHoldsUpOnlyItsOwnDeadLetters(t *testing.T) {
 
 // Each round shifts the two calls against each other, so that each of them wins some.
 func TestAConditionalDeleteAndAUseExcludeEachOther(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, other := s.at(1), s.at(2)
 		publish := other.publisher("q")
 		consume := func() bool { return errOf(other.channel().Consume("q", "", false, false, false, false, nil)) == nil }
@@ -153,7 +153,7 @@ func TestAConditionalDeleteAndAUseExcludeEachOther(t *testing.T) {
 }
 
 func TestANodeThatStallsInAnAutoDeleteSparesTheNextConsumer(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		use := func(c *client, i int) *client {
 			c.ok(errOf(c.QueueDeclare(fmt.Sprint("q", i), true, true, false, false, nil)))
 			c.ok(errOf(c.Consume(fmt.Sprint("q", i), "k", false, false, false, false, nil)))
@@ -183,7 +183,7 @@ func TestANodeThatStallsInAnAutoDeleteSparesTheNextConsumer(t *testing.T) {
 }
 
 func TestOnlyTheMajorityLetsQueuesExpire(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, expires := s.at(2), rabbit.Table{"x-expires": 2000}
 		c.declare("q", expires)
 		c.consume("k")
@@ -203,7 +203,7 @@ func TestOnlyTheMajorityLetsQueuesExpire(t *testing.T) {
 }
 
 func TestAQueueOnAMirrorExpiresOnlyAfterThePromotion(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.at(1).declare("q", rabbit.Table{"x-expires": 10_000})
 		operator := s.operator()
 		made, err := operator.CallMirrors(s.t.Context(), mirrorwire.Call{Follow: []mirrorwire.Follow{{Topic: "q", Starts: []int64{0}}}})
@@ -220,35 +220,19 @@ func TestAQueueOnAMirrorExpiresOnlyAfterThePromotion(t *testing.T) {
 	})
 }
 
-func TestQueuesAndConsumersOutlastTheRiseToEntries(t *testing.T) {
-	simulate(t, node.QueueEntriesLevel-1, func(s simulation) {
-		upgrade := func(id int32) {
-			must(s.t, s.Node(id).Stop())
-			s.Node(id).MaxFeatureLevel = 0
-			s.heal()
-		}
-		upgrade(1)
-		upgrade(2)
-		c, arguments := s.at(1), withDeadLetters(rabbit.Table{"x-expires": 60_000, "x-single-active-consumer": true})
-		c.declare("dead", nil)
-		c.declare("brief", rabbit.Table{"x-expires": 500})
-		c.declare("half", rabbit.Table{"x-max-length": 5})
-		must(s.t, errOf(s.Node(1).Queues().Define(s.t.Context(), queueapi.Caller{}, nil, queueapi.Change{Key: "amqp/q/%2F/half", Remove: true})))
-		c.declare("q", arguments)
-		c.ok(c.QueueBind("q", "", "amq.fanout", false, nil))
-		c.send("A")
+// The archive was written at feature level 7. It has the queue dead, and the queue q with the arguments below, a binding
+// to amq.fanout and the message A. The declaration of the queue half was interrupted before its definition was stored.
+func TestQueuesOutlastTheRiseToEntries(t *testing.T) {
+	simulateFrom(t, "testdata/level-7-queues.tar.gz", func(s simulation) {
+		c := s.at(1)
+		arguments := withDeadLetters(rabbit.Table{"x-expires": 600_000, "x-single-active-consumer": true})
 		c.ready(1)
 		c.fails(rabbit.PreconditionFailed, errOf(s.at(2).QueueDelete("q", false, true, false)))
 		deliveries := c.consume("k")
 		held := next(s.t, deliveries)
 		c.fails(rabbit.PreconditionFailed, errOf(s.at(2).QueueDelete("q", true, false, false)))
-		s.pass(3 * time.Second)
-		image := s.Node(1).Local().Image
-		if image().Topic("brief") != nil || image().NumQueues() > 0 {
-			s.t.Fatalf("the expired queue has the topic %v, and there are %d entries", image().Topic("brief"), image().NumQueues())
-		}
 
-		upgrade(3)
+		image := s.Node(1).Local().Image
 		s.pass(10 * time.Second)
 		if !image().QueuesComplete() {
 			s.t.Fatal("the queues have no entries")

@@ -28,7 +28,7 @@ func (s simulation) counter(name string) (sum int) {
 }
 
 func TestAConnectionWithManyBacklogsHasEachMessageReadOnce(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		const queues, each = 24, 8
 		c := s.at(1)
 		for i := range queues {
@@ -100,7 +100,7 @@ func (w *fastWorker) worksOn(first, last int) {
 }
 
 func TestAFastWorkerDoesNotWaitForAWriteAfterEachJob(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		w := s.fastWorker(nil)
 		before := s.counter("fanfold_share_state_batches_total")
 		w.worksOn(fastJobs+1, 2*fastJobs)
@@ -111,7 +111,7 @@ func TestAFastWorkerDoesNotWaitForAWriteAfterEachJob(t *testing.T) {
 }
 
 func TestAnAckAndTheNextDeliveryShareAWrite(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.fastWorker(rabbit.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
 		if writes := s.counter("fanfold_share_state_batches_total"); writes < fastJobs || writes > fastJobs*5/4 {
 			s.t.Errorf("%d jobs took %d writes", fastJobs, writes)
@@ -121,7 +121,7 @@ func TestAnAckAndTheNextDeliveryShareAWrite(t *testing.T) {
 
 // The requeues come at changing distances, so that some meet a round under way.
 func TestMessagesThatWereTakenAheadDoNotPassARequeuedOne(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		w := s.fastWorker(nil)
 		for at, step := fastJobs, 40; at+step < fastBacklog; at, step = at+step, step+1 {
 			w.ok(w.has.Reject(true))
@@ -138,7 +138,7 @@ func TestMessagesThatWereTakenAheadGoBackUnused(t *testing.T) {
 		"a count":    func(_ simulation, w *fastWorker) { w.ready(fastBacklog - fastJobs - 1) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 0, func(s simulation) {
+			simulate(t, func(s simulation) {
 				w := s.fastWorker(nil)
 				event(s, w)
 				other := s.at(int(w.node%3 + 1))
@@ -171,7 +171,7 @@ func (s simulation) afterPowerLoss() map[int]bool {
 }
 
 func TestWhatAFastWorkerHasGotIsMarkedAfterACrash(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.fastWorker(nil)
 		got := s.afterPowerLoss()
 		for i := range fastBacklog {
@@ -183,7 +183,7 @@ func TestWhatAFastWorkerHasGotIsMarkedAfterACrash(t *testing.T) {
 }
 
 func TestACrashUsesUpOnlyTheDeliveryThatAFastWorkerHas(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.fastWorker(rabbit.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
 		got := s.afterPowerLoss()
 		for i := range fastBacklog {

@@ -6,25 +6,23 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 func TestAQueueInMemoryGetsAllOrIsClosed(t *testing.T) {
 	for _, tc := range []struct {
-		name  string
-		level uint16
-		test  func(simulation, wired)
+		name string
+		test func(simulation, wired)
 	}{
-		{"a short stall", 0, func(s simulation, c wired) {
+		{"a short stall", func(s simulation, c wired) {
 			s.stream(1, "", c.queue, 50, 0)
 			s.Net.Freeze(s.Net.Host(3))
 			s.pass(2500 * time.Millisecond)
 			s.Net.Thaw(s.Net.Host(3))
 			c.getsAll(50)
 		}},
-		{"connections between nodes break", 0, func(s simulation, c wired) {
+		{"connections between nodes break", func(s simulation, c wired) {
 			confirmed := s.stream(1, "", c.queue, 1000, 0)
 			for range 20 {
 				s.pass(170 * time.Millisecond)
@@ -33,7 +31,7 @@ func TestAQueueInMemoryGetsAllOrIsClosed(t *testing.T) {
 			c.getsAll(1000)
 			s.after(time.Second, confirmed, 1000, 1000)
 		}},
-		{"a long stall, and the publisher's node dies", 0, func(s simulation, c wired) {
+		{"a long stall, and the publisher's node dies", func(s simulation, c wired) {
 			spared := s.subscriber(3, "spared")
 			s.Net.Freeze(s.Net.Host(3))
 			s.after(5500*time.Millisecond, s.stream(1, "", c.queue, 50, 0), 50, 50)
@@ -48,7 +46,7 @@ func TestAQueueInMemoryGetsAllOrIsClosed(t *testing.T) {
 			s.stream(2, "", spared.queue, 3, 0)
 			spared.getsAll(3)
 		}},
-		{"its node stays cut off", 0, func(s simulation, c wired) {
+		{"its node stays cut off", func(s simulation, c wired) {
 			began := time.Now()
 			s.cutOff(3)
 			c.isClosed(320)
@@ -56,30 +54,22 @@ func TestAQueueInMemoryGetsAllOrIsClosed(t *testing.T) {
 				s.t.Errorf("the client is told after %v", took)
 			}
 		}},
-		{"its node dies", 0, func(s simulation, c wired) {
+		{"its node dies", func(s simulation, c wired) {
 			s.Node(3).Kill(crashfs.KeepAll, false)
 			s.after(5*time.Second, s.stream(1, "", c.queue, 50, 0), 50, 50)
 			s.after(time.Second, s.stream(2, "", c.queue, 50, 0), 50, 50)
 		}},
-		{"before level 8", node.QueueEntriesLevel - 1, func(s simulation, c wired) {
-			s.stream(1, "", c.queue, 3, 0)
-			c.getsAll(3)
-			s.cutOff(3)
-			s.after(5500*time.Millisecond, s.stream(1, "", c.queue, 50, 0), 50, 50)
-			s.heal()
-			c.isClosed(320)
-		}},
 	} {
 		for kind, open := range readerKinds {
 			t.Run(tc.name+"/"+kind, func(t *testing.T) {
-				simulate(t, tc.level, func(s simulation) { tc.test(s, open(s, 3, "q")) })
+				simulate(t, func(s simulation) { tc.test(s, open(s, 3, "q")) })
 			})
 		}
 	}
 }
 
 func TestNoPublisherWaitsForTheQueuesOfAStoppedNode(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.subscriber(3, "q")
 		must(s.t, s.Node(3).Stop())
 		s.after(time.Second, s.stream(1, "", "q", 5, 0), 5, 5)
@@ -88,7 +78,7 @@ func TestNoPublisherWaitsForTheQueuesOfAStoppedNode(t *testing.T) {
 
 // The node that routes the dead letter dies while the exclusive queue's node is silent.
 func TestADeadLetterStaysUntilAnExclusiveQueueHasIt(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, source := s.subscriber(3, "q"), ""
 		for i, leader := 0, int32(0); leader != 1; i++ {
 			source = fmt.Sprint("source", i)

@@ -7,7 +7,6 @@ import (
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
@@ -105,7 +104,7 @@ func TestOnlyAnOrderlyEndUsesUpNoDelivery(t *testing.T) {
 			l.ok(l.socket.Close())
 		}},
 	}
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		for _, way := range ways {
 			if left := s.survivors(nil, way.leave); left != map[bool]int{true: 3}[way.orderly] {
 				s.t.Errorf("if %s, %d of 3 messages are left", way.name, left)
@@ -113,15 +112,6 @@ func TestOnlyAnOrderlyEndUsesUpNoDelivery(t *testing.T) {
 		}
 		if left := s.survivors(rabbit.Table{"x-delivery-limit": 1}, ways[0].leave); left != 0 {
 			s.t.Errorf("with x-delivery-limit, %d messages are left", left)
-		}
-	})
-}
-
-// Older nodes would take the new verdicts for messages that were never sent.
-func TestAnOrderlyEndCountsBelowItsLevel(t *testing.T) {
-	simulate(t, node.RunningJobsLevel-1, func(s simulation) {
-		if left := s.survivors(nil, func(l *leaver) { l.ok(l.Close()) }); left != 0 {
-			s.t.Errorf("%d messages are left", left)
 		}
 	})
 }

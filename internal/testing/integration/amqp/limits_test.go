@@ -43,7 +43,7 @@ func TestTimeForAnAckIsASetting(t *testing.T) {
 }
 
 func TestDeliveryLimitAbove999(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("dead", nil)
 		c.declare("q", withDeadLetters(rabbit.Table{"x-delivery-limit": 1002}))
@@ -57,7 +57,7 @@ func TestDeliveryLimitAbove999(t *testing.T) {
 }
 
 func TestQuorumQueuesHaveTwoPriorities(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("q", rabbit.Table{"x-queue-type": "quorum"})
 		for _, priority := range []uint8{0, 4, 5, 1, 9} {

@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway"
-	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
-	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // manage calls the management API of node 1, and checks that the answer has a text.
@@ -31,7 +29,7 @@ type withFullDisk struct{ management.Node }
 func (withFullDisk) Full() error { return errors.New("a disk is full") }
 
 func TestHealthChecksFail(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		n := s.Node(1).Local()
 		s.at(1).declare("q", nil)
 		s.manage(withFullDisk{n}, "GET", "health/checks/alarms", "", "a disk is full")
@@ -46,18 +44,8 @@ func TestHealthChecksFail(t *testing.T) {
 	})
 }
 
-func TestImportAppliesPoliciesOnceBelowTheirLevel(t *testing.T) {
-	simulate(t, queueapi.PoliciesLevel-1, func(s simulation) {
-		const file = `{"queues":[{"name":"q"}],"policies":[{"name":"p","pattern":"q","definition":{"max-length":1}}]}`
-		s.manage(s.Node(1).Local(), "POST", "definitions/%2F", file, "import again after the upgrade")
-		c := s.at(2)
-		c.fill("A B")
-		c.get("B")
-	})
-}
-
 func TestDetailsOfOtherNodes(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		n, c := s.Node(1).Local(), s.at(3)
 		s.at(2)
 		c.ok(c.Qos(7, 0, false))
@@ -72,15 +60,5 @@ func TestDetailsOfOtherNodes(t *testing.T) {
 		s.cutOff(3)
 		s.pass(20 * time.Second)
 		s.manage(n, "GET", "nodes/3", "", `{"name":"3","running":false,"type":"disc"}`)
-	})
-}
-
-func TestDescriptionsOfVirtualHostsNeedTheirLevel(t *testing.T) {
-	simulate(t, amqp.DetailsLevel-1, func(s simulation) {
-		n := s.Node(1).Local()
-		s.manage(n, "PUT", "vhosts/a", `{"description":"shop"}`, "feature level")
-		s.manage(n, "GET", "vhosts/a", "", "Not Found")
-		s.manage(n, "POST", "definitions", `{"vhosts":[{"name":"a","metadata":{"description":"shop"}}]}`, `"created","detail":"its description and tags are left out`)
-		s.manage(n, "GET", "nodes/3", "", `{"name":"3","running":true,"type":"disc"}`)
 	})
 }

@@ -58,7 +58,7 @@ var everySetting = policy("all", "^q", 0, amqp.Table{
 })
 
 func TestOwnSettingsComeBackAfterAPolicy(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		own := texts{setting.TTL: "90000", setting.MaxJobs: "7", setting.MaxBytes: "9000", setting.Overflow: "refuse", setting.Deliveries: "5"}
 		c, quorum := s.at(1), rabbit.Table{"x-queue-type": "quorum"}
 		c.declare("dead", nil)
@@ -87,7 +87,7 @@ func TestOwnSettingsComeBackAfterAPolicy(t *testing.T) {
 }
 
 func TestKafkasConfigsAreAQueuesOwn(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		operator, c := s.operator(), s.at(1)
 		setTTL := func(op kmsg.IncrementalAlterConfigOp, value *string) {
 			req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -122,22 +122,13 @@ func TestKafkasConfigsAreAQueuesOwn(t *testing.T) {
 	})
 }
 
-// The earlier level has written the policy over the queues' configs, and has kept nothing else.
+// Feature level 10 has written the policy over the queues' configs, and has kept nothing else. The archive is from these steps:
+//
+//  1. The queues dead and q are declared, and q gets a delivery limit of 2.
+//  2. The policy everySetting is set, and then q gets a time to live of 90 seconds.
+//  3. The queue q-longer is declared, and gets a maximum length of 500.
 func TestUpgradeUnderAPolicyChangesNoSetting(t *testing.T) {
-	simulate(t, setting.LayersLevel-1, func(s simulation) {
-		c := s.at(1)
-		c.declare("dead", nil)
-		c.declare("q", nil)
-		s.configure("q", texts{setting.Deliveries: "2"})
-		s.set(everySetting)
-		s.configure("q", texts{setting.TTL: "90000"})
-		c.declare("q-longer", nil)
-		s.configure("q-longer", texts{setting.MaxJobs: "500"})
-		for id := range int32(3) {
-			must(s.t, s.Node(id+1).Stop())
-			s.Node(id + 1).MaxFeatureLevel = 0
-			s.heal()
-		}
+	simulateFrom(t, "testdata/level-10-policy.tar.gz", func(s simulation) {
 		s.pass(20 * time.Second)
 		if l := s.Node(2).Queues().Definitions().Layers(queueapi.Queue{Topic: "q", Group: "q"}); len(l.Covered) == 0 {
 			s.t.Fatal("the queue has got no layers")
@@ -146,17 +137,6 @@ func TestUpgradeUnderAPolicyChangesNoSetting(t *testing.T) {
 		s.wantConfigs("q-longer", texts{setting.MaxJobs: "500", setting.Overflow: "drop-oldest"})
 		s.unset("all")
 		s.wantConfigs("q", texts{setting.TTL: "90000", setting.MaxJobs: "-1", setting.Deliveries: "2", setting.DeadLetters: "dlq.q", setting.DeadLettersTo: "topic"})
-	})
-}
-
-func TestDeadLetterTopicComesBackBelowTheLevelOfLayers(t *testing.T) {
-	simulate(t, setting.LayersLevel-1, func(s simulation) {
-		s.at(1).declare("q", nil)
-		s.configure("q", texts{setting.Deliveries: "2"})
-		s.set(keepDeadLetters)
-		s.wantConfigs("q", texts{setting.DeadLetters: "dead", setting.DeadLettersTo: "router"})
-		s.unset("keep")
-		s.wantConfigs("q", texts{setting.DeadLetters: "dlq.q", setting.DeadLettersTo: "topic"})
 	})
 }
 
@@ -193,7 +173,7 @@ func TestExportAndDescribeTellOwnSettingsFromAPolicys(t *testing.T) {
 }
 
 func TestAPolicyThatComesLaterMeetsOwnSettings(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("q-raised", rabbit.Table{"x-max-length": 10})
 		s.configure("q-raised", texts{setting.MaxJobs: "1000"})

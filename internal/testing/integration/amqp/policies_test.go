@@ -36,7 +36,7 @@ func (s simulation) unset(name string) {
 }
 
 func TestPoliciesReachLaterAndPresentQueues(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.set(keepDeadLetters)
 		inBothKinds(nil, func(c *client) {
 			c.send("A B C D")
@@ -59,7 +59,7 @@ func TestPoliciesReachLaterAndPresentQueues(t *testing.T) {
 // Commands are counted, and not time: a janitor that joins in proposes the same steps again, in vain.
 func TestOnlyOneCallPassesAPolicyOn(t *testing.T) {
 	longtest.FromCI(t, "it makes 130 queues on three nodes")
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		const queues = 130 // two steps
 		c := s.at(1)
 		for i := range queues {
@@ -85,7 +85,7 @@ func TestOnlyOneCallPassesAPolicyOn(t *testing.T) {
 
 // Its node has died after it stored the policy, while programs declare queues at all nodes.
 func TestJanitorsFinishAPolicy(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("dead", nil)
 		c.fill("A")
@@ -110,7 +110,7 @@ func TestJanitorsFinishAPolicy(t *testing.T) {
 }
 
 func TestNoDeadLetterIsLostWhileItsPolicyChanges(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		for _, name := range []string{"q", "dead0", "dead1"} {
 			c.declare(name, nil)
@@ -132,7 +132,7 @@ func TestNoDeadLetterIsLostWhileItsPolicyChanges(t *testing.T) {
 }
 
 func TestPolicyChangesTheTimeForAMessageThatIsOut(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		allow := func(ms int64) { s.set(policy("p", "q", 0, amqp.Table{"consumer-timeout": ms})) }
 		allow(5000)
 		c := s.at(1)
@@ -149,7 +149,7 @@ func TestPolicyChangesTheTimeForAMessageThatIsOut(t *testing.T) {
 }
 
 func TestExpiryOfAPolicyCountsFromTheLastConsumer(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		inBothKinds(nil, func(c *client) {
 			c.consume("worker")
 			s.set(policy("p", "^q$", 0, amqp.Table{"expires": int64(10_000)}))
@@ -165,7 +165,7 @@ func TestExpiryOfAPolicyCountsFromTheLastConsumer(t *testing.T) {
 }
 
 func TestPolicyGivesAnAlternateExchange(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("q", nil)
 		c.ok(c.QueueBind("q", "", "amq.fanout", false, nil))
@@ -183,15 +183,6 @@ func TestPolicyGivesAnAlternateExchange(t *testing.T) {
 	})
 }
 
-func TestPoliciesAndHighLimitsWaitForTheirLevel(t *testing.T) {
-	simulate(t, queueapi.PoliciesLevel-1, func(s simulation) {
-		c := s.at(1)
-		c.says("feature level 9", errOf(s.Node(3).Exchanges().SetPolicy(s.t.Context(), queueapi.Caller{}, keepDeadLetters, false)))
-		c.declare("low", rabbit.Table{"x-delivery-limit": 999})
-		c.says("feature level 9", errOf(c.QueueDeclare("high", true, false, false, false, rabbit.Table{"x-delivery-limit": 1000})))
-	})
-}
-
 func TestPoliciesLeaveOtherProtocolsQueuesAlone(t *testing.T) {
 	t.Parallel()
 	s := openNode(t, nil)
@@ -204,7 +195,7 @@ func TestPoliciesLeaveOtherProtocolsQueuesAlone(t *testing.T) {
 }
 
 func TestPoliciesSetTheRetentionOfStreams(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		keeps := func(topic, want string) {
 			s.t.Helper()
 			configs := s.Node(2).Queues().Definitions().Topic(topic).Configs
@@ -225,7 +216,7 @@ func TestPoliciesSetTheRetentionOfStreams(t *testing.T) {
 }
 
 func TestAStoredPatternAboveTheLimitGoesOnWorking(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		old := policy("old", "^q$|(?:"+strings.Repeat("ab", 15)+"){1000}", 0, amqp.Table{"max-length": int64(3)})
 		if err := errOf(s.Node(3).Exchanges().SetPolicy(s.t.Context(), queueapi.Caller{}, old, false)); err == nil || !strings.Contains(err.Error(), "too large") {
 			s.t.Fatalf("a new policy with this pattern: %v", err)

@@ -6,7 +6,7 @@ import (
 )
 
 func TestAPrefetchIsForTheConsumerThatFollowsIt(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, observer := s.at(1), s.at(2)
 		c.fill("A B C D E F G H I J")
 		readyAfter := func(pause time.Duration, want int) {
@@ -38,7 +38,7 @@ func TestAPrefetchIsForTheConsumerThatFollowsIt(t *testing.T) {
 }
 
 func TestAPrefetchWaitsWhileTheNextQueueIsDeclared(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, observer := s.at(1), s.at(2)
 		declareOften := func(times int) {
 			for range times {

@@ -137,7 +137,7 @@ func (s simulation) smallBudget() { s.Node(1).Queues().Memory.Leaving = 20 * lar
 func TestOnlyThePublishersOfASlowReaderWait(t *testing.T) {
 	for kind, open := range readerKinds {
 		t.Run(kind, func(t *testing.T) {
-			simulate(t, 0, func(s simulation) {
+			simulate(t, func(s simulation) {
 				s.smallBudget()
 				s.Node(1).Queues().Memory.Leaving += 16 * large // for those in the connection
 				slow, other := open(s, 1, "slow"), open(s, 1, "other")
@@ -155,7 +155,7 @@ func TestOnlyThePublishersOfASlowReaderWait(t *testing.T) {
 }
 
 func TestClientsThatDoNotReadShareTheMemory(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		const stalled, messages, size = 24, 90, 500_000
 		memory := budget.NewFair(12 << 20)
 		s.Node(1).Queues().Memory.Deliveries = memory
@@ -200,7 +200,7 @@ func TestClientsThatDoNotReadShareTheMemory(t *testing.T) {
 }
 
 func TestAReaderThatStaysBehindIsClosed(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.smallBudget()
 		idle := s.wired(1, amqpwire.Declare("q", amqpwire.Exclusive, nil))
 		confirmed := s.stream(2, "", "q", 20, large)
@@ -213,7 +213,7 @@ func TestAReaderThatStaysBehindIsClosed(t *testing.T) {
 }
 
 func TestAReaderDoesNotWaitForItself(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.smallBudget()
 		c := s.wired(1, amqpwire.Declare("q", amqpwire.Exclusive, nil), amqpwire.Prefetch(1), amqpwire.Consume("q", false))
 		publish := func(n int) {
@@ -236,7 +236,7 @@ func TestAReaderDoesNotWaitForItself(t *testing.T) {
 }
 
 func TestABodyCountsOnceForAllItsQueues(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.smallBudget()
 		var all []wired
 		for i := range 6 {
@@ -260,7 +260,7 @@ func dying(name, to string) frame.Writer {
 }
 
 func TestDeadLettersWaitForASlowReader(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.smallBudget()
 		c := s.wired(1, amqpwire.Declare("q", amqpwire.Exclusive, nil), dying("source", "q"))
 		s.after(12*time.Second, s.stream(2, "", "source", 26, large), 26, 26)

@@ -13,7 +13,7 @@ import (
 
 // Celery publishes a retry by the route of its delivery. With that of the dead letter, it would never run.
 func TestARedrivenMessageIsTheOneThatWasPublished(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("dead", nil)
 		c.declare("q", withDeadLetters(rabbit.Table{"x-max-priority": 5}))

@@ -13,7 +13,6 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/removal"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
@@ -81,16 +80,12 @@ func (s simulation) publishRandom(rng *rand.Rand, name string, partitions int32)
 }
 
 func TestCountedRemovalsAreTheRealOnes(t *testing.T) {
-	for _, level := range []uint16{removal.Level - 1, removal.Level} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			rng, queues := rand.New(rand.NewPCG(longtest.Seed(t), 0)), longtest.Size(t, 6, 20, 80)
-			simulate(t, level, func(s simulation) {
-				for i := range queues {
-					s.compareRemovals(rng, fmt.Sprint("q", i))
-				}
-			})
-		})
-	}
+	rng, queues := rand.New(rand.NewPCG(longtest.Seed(t), 0)), longtest.Size(t, 6, 20, 80)
+	simulate(t, func(s simulation) {
+		for i := range queues {
+			s.compareRemovals(rng, fmt.Sprint("q", i))
+		}
+	})
 }
 
 func (s simulation) compareRemovals(rng *rand.Rand, name string) {
@@ -114,7 +109,7 @@ func (s simulation) compareRemovals(rng *rand.Rand, name string) {
 }
 
 func TestPoliciesSayWhatTheyRemove(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		keep, short := policy("keep", "^q", 5, amqp.Table{"max-length": int64(100)}), policy("short", "^q", 0, amqp.Table{"message-ttl": int64(1000)})
 		s.set(keep)
 		s.set(short)
@@ -138,7 +133,7 @@ func TestPoliciesSayWhatTheyRemove(t *testing.T) {
 }
 
 func TestRemovalsOfJobsThatWorkersHad(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.removedBy(1, settingsOf("q", false, setting.Backoff, "0"))
 		c := s.at(1)
 		c.send("A")
@@ -157,7 +152,7 @@ func TestRemovalsOfJobsThatWorkersHad(t *testing.T) {
 }
 
 func TestRemovalsOfRecords(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		spec := settingsOf("q", false, setting.MaxJobs, "4", setting.Overflow, "drop-oldest")
 		spec.Partitions = 1
 		s.removedBy(1, spec)
@@ -197,7 +192,7 @@ func TestRemovalsOfRecords(t *testing.T) {
 }
 
 func TestSilentLeaderMakesRemovalsUnknown(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		spec := settingsOf("q", false, setting.TTL, "3600000")
 		spec.Partitions = 3
 		spec.Replicas = 1

@@ -8,7 +8,6 @@ import (
 	rabbit "github.com/rabbitmq/amqp091-go"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -34,7 +33,7 @@ func (s simulation) leaderOf(topic string) int32 {
 }
 
 func TestADelayedMessageIsRoutedWhenItIsDue(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declareLater(true)
 		c.ok(c.ExchangeBind("later", "", "amq.fanout", false, nil))
@@ -72,7 +71,7 @@ func TestADelayedMessageIsRoutedWhenItIsDue(t *testing.T) {
 }
 
 func TestADelayIsHonouredOrRefusedHoweverItIsSpelled(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declareLater(false)
 		with := func(delay any) rabbit.Publishing {
@@ -95,7 +94,7 @@ func TestADelayIsHonouredOrRefusedHoweverItIsSpelled(t *testing.T) {
 }
 
 func TestArgumentsOfConsumersAreNotIgnoredForTheirTypes(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declare("q", rabbit.Table{"x-queue-type": "stream"})
 		for _, arguments := range []rabbit.Table{
@@ -109,7 +108,7 @@ func TestArgumentsOfConsumersAreNotIgnoredForTheirTypes(t *testing.T) {
 }
 
 func TestARestoredClusterDeliversDelayedMessages(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.ok(errOf(s.Node(1).Queues().Define(s.t.Context(), queueapi.Itself("test"), nil, cluster.HoldAll.Change()...)))
 		c.declareLater(true)
@@ -120,7 +119,7 @@ func TestARestoredClusterDeliversDelayedMessages(t *testing.T) {
 }
 
 func TestDelayedMessagesOutlastCrashes(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		const n = 300
 		c := s.at(1)
 		c.declareLater(false)
@@ -144,7 +143,7 @@ func TestDelayedMessagesOutlastCrashes(t *testing.T) {
 }
 
 func TestADeadLetterWaitsInADelayedExchangeForAnExclusiveQueue(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declareLater(false)
 		c.declare("source", rabbit.Table{"x-message-ttl": 1, "x-dead-letter-exchange": "later", "x-dead-letter-routing-key": "k"})
@@ -162,7 +161,7 @@ func TestADeadLetterWaitsInADelayedExchangeForAnExclusiveQueue(t *testing.T) {
 
 // A redrive finds the dead letters of a queue by these headers.
 func TestADelayedDeadLetterKeepsItsOrigin(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.declareLater(false)
 		c.declare("source", rabbit.Table{"x-message-ttl": 1, "x-dead-letter-exchange": "later", "x-dead-letter-routing-key": "k"})
@@ -185,7 +184,7 @@ func TestADelayedDeadLetterKeepsItsOrigin(t *testing.T) {
 }
 
 func TestADelayedMessageGoesToThePartitionOfItsKey(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, queues, itself, q := s.at(1), s.Node(1).Queues(), queueapi.Itself("test"), queueapi.Name{Name: "q"}.Queue()
 		c.ok(errOf(queues.Create(s.t.Context(), itself, queuewire.Spec{Queue: q, Partitions: 3})))
 		c.declareLater(false)
@@ -223,25 +222,9 @@ func TestADeletedVirtualHostTakesItsDelayedMessages(t *testing.T) {
 	}
 }
 
-func TestRoutingAtAnEarlierFeatureLevel(t *testing.T) {
-	simulate(t, node.QueueEntriesLevel, func(s simulation) {
-		c := s.at(1)
-		c.fails(rabbit.PreconditionFailed, c.channel().ExchangeDeclare("x", "x-consistent-hash", true, false, false, false, nil))
-		c.fails(rabbit.PreconditionFailed, c.declareStream("s", nil))
-		c.declareLater(false)
-		c.ok(c.publish("later", "k", delayed("A", time.Second)))
-		c.get("")
-		s.pass(2 * time.Second)
-		c.get("A")
-		if s.Node(1).Local().Image().Topic(delayTopic) != nil {
-			s.t.Error("there is a delay queue")
-		}
-	})
-}
-
 // The message passes a queue in the memory of another node, and two stored ones.
 func TestDeathsCountOnAndOldOnesAreNoCycle(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		expiresTo := func(queue string) rabbit.Table {
 			return rabbit.Table{"x-message-ttl": 500, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}

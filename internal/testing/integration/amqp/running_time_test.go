@@ -12,7 +12,7 @@ import (
 )
 
 func TestOnlyTheOldestPrefetchedMessageHasARunningTime(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, q, service := s.at(1), queueapi.Queue{Topic: "q", Group: "q"}, s.Node(1).Queues()
 		c.ok(errOf(service.Create(s.t.Context(), queueapi.Caller{}, queuewire.Spec{
 			Queue: q, Partitions: 1, Configs: map[string]string{setting.MaxRunningTime: "5000", setting.Deliveries: "1", setting.Visibility: "10000"},
@@ -57,7 +57,7 @@ func (s simulation) firstJob(queue string, action queuewire.JobAction) queuewire
 }
 
 func TestAWorkerThatCannotBeToldKeepsItsOtherJobs(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		s.limited("waits")
 		s.limited("late")

@@ -51,7 +51,7 @@ func (c *client) reads(deliveries <-chan rabbit.Delivery, words string) {
 }
 
 func TestAStreamIsReadFromAnyPositionAtAnyNode(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(1)
 		c.ok(c.declareStream("q", nil))
 		c.ok(c.QueueBind("q", "", "amq.fanout", false, nil))
@@ -96,7 +96,7 @@ func TestAStreamsConsumerFollowsTheLeader(t *testing.T) {
 		"stall": func(s simulation, id int32) { s.Net.Pause(s.Net.Host(int(id))) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 0, func(s simulation) {
+			simulate(t, func(s simulation) {
 				must(s.t, s.at(1).declareStream("q", nil))
 				s.pass(time.Second)
 				leader := s.leaderOf("q")
@@ -153,7 +153,7 @@ func TestWhatAStreamRefuses(t *testing.T) {
 }
 
 func TestAKafkaTopicIsAStreamAndStaysAsItIs(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		ctx, c := s.t.Context(), s.at(2)
 		kafka, err := s.Node(1).Admin().Connect(ctx, queueapi.Itself("test"), kgo.TransactionalID("t"), kgo.DefaultProduceTopic("q"))
 		c.ok(err)
@@ -204,7 +204,7 @@ func TestAStreamAndAQueueShareATopic(t *testing.T) {
 }
 
 func TestAPageOfAStreamIsLimitedAfterDecompression(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		ctx, c, itself := s.t.Context(), s.at(1), queueapi.Itself("test")
 		c.ok(c.declareStream("q", nil))
 		kafka, err := s.Node(1).Admin().Connect(ctx, itself, kgo.TransactionalID("t"), kgo.DefaultProduceTopic("q"),
@@ -246,7 +246,7 @@ func (s simulation) largeBatches(batches, messages int) {
 }
 
 func TestSlowReadersOfAStreamTakeTurnsWithTheMemory(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		const readers, perBatch = 60, 4
 		c, memory := s.at(1), s.Node(1).Queues().Memory
 		s.largeBatches(readers, perBatch-1)
@@ -270,7 +270,7 @@ func TestSlowReadersOfAStreamTakeTurnsWithTheMemory(t *testing.T) {
 }
 
 func TestReadersOfLargeBatchesTakeTurns(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		ctx, itself := s.t.Context(), queueapi.Itself("test")
 		must(s.t, s.at(1).declareStream("q", nil))
 		kafka, err := s.Node(1).Admin().Connect(ctx, itself, kgo.DefaultProduceTopic("q"), kgo.ProducerBatchMaxBytes(8<<20),
@@ -304,7 +304,7 @@ func TestReadersOfLargeBatchesTakeTurns(t *testing.T) {
 }
 
 func TestReadersWithinOneBatchShareItsPage(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, memory := s.at(1), s.Node(1).Queues().Memory
 		s.largeBatches(1, 10)
 		for _, offset := range []int{5, 0, 7, 2} {

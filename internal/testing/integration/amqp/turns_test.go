@@ -11,7 +11,7 @@ import (
 
 func TestBusyQueuesShareTheirChannelsPrefetch(t *testing.T) {
 	const memory, stored = amqpwire.Exclusive, amqpwire.Durable
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		for round, kinds := range [][]uint8{{memory, memory, memory}, {memory, stored, stored}, {stored, stored, stored}} {
 			c := s.wired(1, amqpwire.Method(frame.BasicQos).Uint32(0).Uint16(1).Bits(true),
 				amqpwire.Declare("empty", stored, nil), amqpwire.Consume("empty", false))
@@ -42,7 +42,7 @@ func TestBusyQueuesShareTheirChannelsPrefetch(t *testing.T) {
 }
 
 func TestABusyExclusiveQueueLeavesRoomInItsConnection(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.subscriber(1, "busy")
 		must(s.t, c.Do(s.t.Context(), amqpwire.Declare("jobs", amqpwire.Durable, nil), amqpwire.Consume("jobs", true)))
 		c.paused.Store(true)

@@ -24,7 +24,7 @@ func (s simulation) cutOff(id int) {
 }
 
 func TestANodeThatIsCutOffClosesItsConsumersFirst(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		for id := 1; id <= 3; id++ {
 			first, idle, second := s.at(id), s.at(id), s.at(id%3+1)
 			first.declare("q", rabbit.Table{"x-single-active-consumer": id != 2})
@@ -53,7 +53,7 @@ func TestANodeThatIsCutOffClosesItsConsumersFirst(t *testing.T) {
 }
 
 func TestAQueueExpiresOnlyAfterItsConsumerCouldComeBack(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c := s.at(3)
 		c.declare("q", rabbit.Table{"x-expires": 4000})
 		c.consume("k")
@@ -72,7 +72,7 @@ func TestAQueueExpiresOnlyAfterItsConsumerCouldComeBack(t *testing.T) {
 }
 
 func TestWorkersOfOtherProtocolsKeepAQueue(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		c, q, service := s.at(1), queueapi.Queue{Topic: "q", Group: "q"}, s.Node(3).Queues()
 		take := func(wait time.Duration) []queueapi.Job {
 			jobs, err := service.Take(s.t.Context(), queueapi.Caller{}, q, queueapi.Take{Max: 1, Wait: wait, Visibility: time.Hour})
@@ -97,7 +97,7 @@ func TestWorkersOfOtherProtocolsKeepAQueue(t *testing.T) {
 }
 
 func TestAnExclusiveConsumerGetsNoRivalWhileItsNodeIsSilent(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		first, rival := s.at(3), s.at(1)
 		first.declare("q", nil)
 		first.ok(errOf(first.Consume("q", "", false, true, false, false, nil)))
@@ -125,7 +125,7 @@ func TestAnExclusiveConsumerGetsNoRivalWhileItsNodeIsSilent(t *testing.T) {
 }
 
 func TestANodeThatWasCutOffFencesNobody(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		subscriber := s.at(1)
 		subscriber.ok(errOf(subscriber.QueueDeclare("q", false, false, true, false, nil)))
 		publisher := s.at(3)
@@ -142,7 +142,7 @@ func TestANodeThatWasCutOffFencesNobody(t *testing.T) {
 
 func TestJobsOfManyPartitionsOutlastAnotherNode(t *testing.T) {
 	longtest.FromCI(t, "it has many partitions")
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		const partitions = 60
 		c, service := s.at(1), s.Node(1).Queues()
 		c.ok(errOf(service.Create(s.t.Context(), queueapi.Caller{}, queuewire.Spec{Queue: queueapi.Name{Name: "q"}.Queue(), Partitions: partitions, NoDeadLetters: true})))
@@ -164,7 +164,7 @@ func TestJobsOfManyPartitionsOutlastAnotherNode(t *testing.T) {
 
 // Kafka's clients hang up on a broker that is not listed.
 func TestABrokerStaysListedBehindASilentLink(t *testing.T) {
-	simulate(t, 0, func(s simulation) {
+	simulate(t, func(s simulation) {
 		s.at(1).declare("q", nil)
 		kafka := s.NewClient(2)
 		defer kafka.Close()

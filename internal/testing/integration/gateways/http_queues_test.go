@@ -68,7 +68,7 @@ type apiRig struct {
 
 func withAPI(t *testing.T, nodes int, spec string, test func(*apiRig)) {
 	t.Helper()
-	simrig.Run(t, simtest.Config{Seed: 1, Nodes: nodes, HTTP: true, Metrics: true, Trace: simtest.NewTrace(io.Discard)}, 0, func(r *simrig.Rig) {
+	simrig.Run(t, simtest.Config{Seed: 1, Nodes: nodes, HTTP: true, Metrics: true, Trace: simtest.NewTrace(io.Discard)}, func(r *simrig.Rig) {
 		s := &apiRig{r, r.NewHTTPClient(1)}
 		defer s.client.Close()
 		s.want(1, "PUT /v1/queues/q", spec, http.StatusCreated)

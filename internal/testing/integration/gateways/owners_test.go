@@ -28,15 +28,23 @@ var ownedQueue = queueapi.Queue{Topic: "jobs", Group: "jobs"}
 
 const ownersHost = "10.9.9.9"
 
-func withOwners(t *testing.T, nodes int, level uint16, test func(ownersRig)) {
+func withOwners(t *testing.T, nodes int, test func(ownersRig)) {
+	t.Helper()
+	withOwnersFrom(t, nodes, "", test)
+}
+
+// withOwnersFrom is withOwners for a cluster that starts on the disks in an archive.
+func withOwnersFrom(t *testing.T, nodes int, archive string, test func(ownersRig)) {
 	t.Helper()
 	static := map[string]string{"log.cleaner.backoff.ms": "60000"}
-	simrig.Run(t, simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, HTTP: true, ACLs: true, Metrics: true, Static: static}, level, func(c *simrig.Rig) {
+	simrig.RunFrom(t, simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, HTTP: true, ACLs: true, Metrics: true, Static: static}, archive, func(c *simrig.Rig) {
 		r := ownersRig{&pushRig{Rig: c, api: c.NewHTTPClient(0), asked: 1, url: fmt.Sprintf("http://%s/jobs", c.EndpointHost().IP())}}
 		defer r.api.Close()
 		r.Client = c.Connect()
 		defer r.Client.Close()
-		r.put(`"max_deliveries":1`)
+		if archive == "" {
+			r.put(`"max_deliveries":1`)
+		}
 		test(r)
 	})
 }
@@ -117,7 +125,7 @@ func (r ownersRig) wantWaiting(why string) {
 }
 
 func TestAPushHasTheRightsOfItsOwner(t *testing.T) {
-	withOwners(t, 3, 0, func(r ownersRig) {
+	withOwners(t, 3, func(r ownersRig) {
 		ctx := r.T.Context()
 		r.serve(accept)
 		r.Must(admin.CreateUser(ctx, r.Client, "partner", "password"))
@@ -150,7 +158,7 @@ func TestAPushHasTheRightsOfItsOwner(t *testing.T) {
 }
 
 func TestAnOpenPushIsSettledAfterItsRightHasEnded(t *testing.T) {
-	withOwners(t, 1, 0, func(r ownersRig) {
+	withOwners(t, 1, func(r ownersRig) {
 		r.serve(func(pushed, http.Header) int {
 			r.Pass(time.Minute)
 			return http.StatusOK
@@ -164,19 +172,11 @@ func TestAnOpenPushIsSettledAfterItsRightHasEnded(t *testing.T) {
 	})
 }
 
+// The archive was written at feature level 10, where the user partner has set the push of the queue and the schedule old.
 func TestWorkFromBeforeOwnersGoesOn(t *testing.T) {
-	withOwners(t, 1, cluster.DefinitionUsersLevel-1, func(r ownersRig) {
+	withOwnersFrom(t, 1, "testdata/level-10-owners.tar.gz", func(r ownersRig) {
 		r.serve(accept)
 		partner := r.grant("partner")
-		r.setPush(partner, queuewire.Push{URL: r.url})
-		r.schedule(partner, queuewire.CreateSchedule, "old", 1)
-		_, err := r.Node(1).Queues().Create(r.T.Context(), partner, queuewire.Spec{Queue: ownedQueue, Push: queuewire.Push{TakeOver: true}})
-		r.has(fmt.Sprint(err), "needs feature level 11")
-
-		r.Must(r.Node(1).Stop())
-		r.Node(1).MaxFeatureLevel = 0
-		r.Mend()
-		r.Await("the level rises", func() bool { return r.Node(1).Queues().RunAs(partner) != nil })
 		r.same(r.setPush(partner, queuewire.Push{URL: r.url}), "[]")
 		r.same(r.schedule(partner, queuewire.CreateSchedule, "old", 1).Outcome, "unchanged")
 		r.has(fmt.Sprint(admin.WouldStop(r.T.Context(), r.Client, admin.RightsChange{DeletedUsers: []string{"partner"}})), "have no owner", "the cluster has 2")
@@ -187,7 +187,7 @@ func TestWorkFromBeforeOwnersGoesOn(t *testing.T) {
 }
 
 func TestAPushKeepsToItsOwnersQuota(t *testing.T) {
-	withOwners(t, 1, 0, func(r ownersRig) {
+	withOwners(t, 1, func(r ownersRig) {
 		r.serve(accept)
 		r.limit("partner", "consumer_byte_rate", 100)
 		for range 80 {
@@ -203,7 +203,7 @@ func TestAPushKeepsToItsOwnersQuota(t *testing.T) {
 }
 
 func TestAScheduleHasTheRightsOfItsOwner(t *testing.T) {
-	withOwners(t, 3, 0, func(r ownersRig) {
+	withOwners(t, 3, func(r ownersRig) {
 		shop, other := r.grant("shop"), r.grant("other")
 		describe := func() queuewire.Schedule { return r.schedule(other, queuewire.DescribeSchedule, "poll", 0) }
 		fires := func() bool {
@@ -231,7 +231,7 @@ func TestAScheduleHasTheRightsOfItsOwner(t *testing.T) {
 }
 
 func TestSchedulesKeepToTheirOwnersQuota(t *testing.T) {
-	withOwners(t, 1, 0, func(r ownersRig) {
+	withOwners(t, 1, func(r ownersRig) {
 		const bytes, quota, seconds = 10_000, 5_000, 100
 		shop, other := r.grant("shop"), r.grant("other")
 		r.limit("shop", "producer_byte_rate", quota)
@@ -259,7 +259,7 @@ func TestSchedulesKeepToTheirOwnersQuota(t *testing.T) {
 }
 
 func TestAScheduleGetsItsTurnBesideABusyProducer(t *testing.T) {
-	withOwners(t, 1, 0, func(r ownersRig) {
+	withOwners(t, 1, func(r ownersRig) {
 		const quota = 5_000
 		shop, node := r.grant("shop"), r.Node(1).Queues()
 		r.limit("shop", "producer_byte_rate", quota)

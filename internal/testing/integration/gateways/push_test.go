@@ -48,7 +48,7 @@ type pushRig struct {
 
 func withPush(t *testing.T, nodes int, settings string, test func(*pushRig)) {
 	cfg := simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, HTTP: true, Static: map[string]string{"log.cleaner.backoff.ms": "60000"}}
-	simrig.Run(t, cfg, 0, func(c *simrig.Rig) {
+	simrig.Run(t, cfg, func(c *simrig.Rig) {
 		r := &pushRig{Rig: c, api: c.NewHTTPClient(0), asked: 1, url: fmt.Sprintf("http://user:hidden@%s/jobs?token=hidden", c.EndpointHost().IP())}
 		defer r.api.Close()
 		r.secret = r.put(fmt.Sprintf(`"push":%q%s`, r.url, settings)).PushSecret

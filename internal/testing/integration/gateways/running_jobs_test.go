@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -19,11 +18,8 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
-	"github.com/fanfold/fanfold/internal/testing/simtest"
-	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 )
 
 // shown returns the job of the queue q at an offset.
@@ -393,41 +389,6 @@ func TestCancelledJobDoesNotUndoTheAcksOfAKafkaClient(t *testing.T) {
 			s.T.Errorf("the answer is %+v", p)
 		}
 		s.wantEnded("accepted", 1)
-	})
-}
-
-func TestRunningJobsNeedTheirFeatureLevel(t *testing.T) {
-	simrig.Run(t, simtest.Config{Seed: 1, Nodes: 1, HTTP: true, Trace: simtest.NewTrace(io.Discard)}, node.RunningJobsLevel-1, func(r *simrig.Rig) {
-		s, ctx := &apiRig{r, r.NewHTTPClient(1)}, r.T.Context()
-		defer s.client.Close()
-		s.want(1, "PUT /v1/queues/q", `{"partitions":1}`, http.StatusCreated)
-		s.publish(1, "", "a")
-		j := s.take(1, "", 1)[0]
-		for _, a := range []answer{
-			s.want(1, "PUT /v1/queues/q", `{"max_running_time":"1m"}`, http.StatusBadRequest),
-			s.want(1, "POST /v1/jobs/q:0:0/cancel?running=true", "", http.StatusServiceUnavailable),
-			s.settle(1, "snooze", j, `,"delay":"1m"`, http.StatusServiceUnavailable),
-		} {
-			if !strings.Contains(a.Detail, "feature level 11") {
-				s.T.Errorf("the refusal is %q", a.Detail)
-			}
-		}
-
-		w := s.worker()
-		defer w.Close()
-		s.publish(1, "", "b")
-		receiver, err := w.Receive(ctx, "q", client.Options{})
-		s.Must(err)
-		defer receiver.Close(ctx)
-		m, err := receiver.Next(ctx)
-		s.Must(err)
-		m.Snooze(time.Hour)
-		if err := m.Wait(ctx); !errors.Is(err, errors.ErrUnsupported) {
-			s.T.Errorf("Wait returns %v", err)
-		}
-		if shown := s.shown(1); shown.State != "delayed" || shown.Deliveries != 1 || !strings.Contains(shown.LastFailure, "cannot snooze") {
-			s.T.Errorf("the job is shown as %+v", shown)
-		}
 	})
 }
 

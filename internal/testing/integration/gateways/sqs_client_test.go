@@ -50,13 +50,13 @@ var anonymous = queueapi.Caller{Principal: principal.Anonymous}
 // withSQS runs a test on a cluster in virtual time, with a client of AWS JSON at node 1.
 func withSQS(t *testing.T, nodes int, test func(*sqsClient)) {
 	t.Helper()
-	withSQSAt(t, nodes, 0, test)
+	withSQSFrom(t, nodes, "", test)
 }
 
-// withSQSAt is simulate for a cluster that is held at a feature level.
-func withSQSAt(t *testing.T, nodes int, level uint16, test func(*sqsClient)) {
+// withSQSFrom is withSQS for a cluster that starts on the disks in an archive.
+func withSQSFrom(t *testing.T, nodes int, archive string, test func(*sqsClient)) {
 	t.Helper()
-	simrig.Run(t, simtest.Config{Seed: 1, Nodes: nodes, SQS: true}, level, func(r *simrig.Rig) {
+	simrig.RunFrom(t, simtest.Config{Seed: 1, Nodes: nodes, SQS: true}, archive, func(r *simrig.Rig) {
 		transport := &http.Transport{DialContext: r.ClientHost(1).Dialer()}
 		defer transport.CloseIdleConnections()
 		test(sqsClient{t: r.T, transport: transport, cluster: r}.at(1))

@@ -13,7 +13,6 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/gateway/sqs"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
@@ -161,48 +160,38 @@ func TestACallerThatHangsUpLeavesAWholeQueueOrNone(t *testing.T) {
 	})
 }
 
+// level7Archive was written at feature level 7. It has:
+//
+//   - the queues dead and f.fifo, and the topic t.fifo, to which f.fifo is subscribed;
+//   - the queue q, created again after an interrupted deletion, whose message is in flight with level7Receipt;
+//   - the queue half, whose creation was interrupted, with the message h;
+//   - the queue late, whose message is in flight for 30 seconds with level7LateReceipt;
+//   - what is left of the queue gone and the topic gone.fifo, which were just deleted.
+const (
+	level7Archive     = "testdata/level-7-sqs.tar.gz"
+	level7Receipt     = "ASUDz208DUyNjpOs4WbrE-4AAAAAAAAAAAAAAAAAAXHDVWB3aFGmQCUAlN5SKm3HBH32RolM"
+	level7LateReceipt = "ARj_wpKKHUtHtVeOVUqqzPUAAAAAAAAAAAAAAAAAAXHDVadJ5OEsuZYu9qZrNWMkdtA5IEJu"
+)
+
 func TestQueuesAndReceiptsOutlastTheRiseToEntries(t *testing.T) {
 	t.Parallel()
-	withSQSAt(t, 1, node.QueueEntriesLevel-1, func(c *sqsClient) {
+	withSQSFrom(t, 1, level7Archive, func(c *sqsClient) {
 		const topic = "TopicArn=arn:aws:sns:us-east-1:000000000000:"
 		sns := func(action, params string) { c.post("/", action, "Version=2010-03-31&Action="+action+"&"+params).has() }
-		dead, fifo := c.create("dead"), c.create("f.fifo")
-		q := c.create("q", "RedrivePolicy", redrive(dead, 3))
-		q.set("VisibilityTimeout", "600", "MaximumMessageSize", "2000").has()
-		fifo.set("VisibilityTimeout", "600").has()
-		dead.call("ListDeadLetterSourceQueues", "").has("queueUrls.0", q.url())
-		c.create("gone").call("DeleteQueue", "").has()
-		for _, name := range []string{"t.fifo", "gone.fifo"} {
-			sns("CreateTopic", "Attributes.entry.1.key=FifoTopic&Attributes.entry.1.value=true&Name="+name)
-		}
-		sns("DeleteTopic", topic+"gone.fifo")
-		sns("Subscribe", topic+"t.fifo&Protocol=sqs&Endpoint="+fifo.arn())
-		c.call("ListQueues", "").has("QueueUrls.#", "3")
-
-		c.asOperator("group", "q") // an interrupted deletion
-		q.send("a")
-		handle := c.create("q").receive("", "a").handle(0)
-		c.create("half")
-		c.asOperator("group", "half") // an interrupted creation
-		_, err := c.queues.Define(c.t.Context(), anonymous, nil, queueapi.Change{Key: "sqs/queue/half", Remove: true})
-		must(c.t, err)
-		c.on("half").send("h")
-
-		must(c.t, c.cluster.Node(1).Stop())
-		c.cluster.Node(1).MaxFeatureLevel = 0
-		c.cluster.Mend()
+		q, dead, fifo := c.on("q"), c.on("dead"), c.on("f.fifo")
 		c.pass(10 * time.Second)
 		if !c.cluster.Node(1).Local().Image().QueuesComplete() {
 			c.t.Fatal("the queues have no entries")
 		}
+		dead.call("ListDeadLetterSourceQueues", "").has("queueUrls.0", q.url())
 		q.counts(0, 1, 0)
-		q.delete(handle).has()
+		q.delete(level7Receipt).has()
 		c.create("q", "VisibilityTimeout", "600", "MaximumMessageSize", "2000", "RedrivePolicy", redrive(dead, 3)).counts(0, 0, 0)
 		c.create("half", "DelaySeconds", "5").receive("", "h")
 		c.call("CreateQueue", `"QueueName":"gone"`).fails(sqsCode + "QueueDeletedRecently")
 		sns("Publish", topic+"t.fifo&Message=m&MessageGroupId=g&MessageDeduplicationId=d")
 		fifo.counts(1, 0, 0)
-		c.call("ListQueues", "").has("QueueUrls.#", "4")
+		c.call("ListQueues", "").has("QueueUrls.#", "5")
 	})
 }
 
@@ -240,20 +229,12 @@ func TestAReceiptFromBeforeARestoreTouchesNoOtherMessage(t *testing.T) {
 
 func TestALateReceiptOutlastsTheRiseToFingerprints(t *testing.T) {
 	t.Parallel()
-	withSQSAt(t, 1, node.QueueEntriesLevel-1, func(c *sqsClient) {
-		q := c.create("q")
-		q.send("a")
-		handle := q.receive("", "a").handle(0)
-		if len(handle) != 72 {
-			c.t.Errorf("the last release cannot read the receipt %s", handle)
-		}
-		must(c.t, c.cluster.Node(1).Stop())
-		c.cluster.Node(1).MaxFeatureLevel = 0
-		c.cluster.Mend()
+	withSQSFrom(t, 1, level7Archive, func(c *sqsClient) {
+		q := c.on("late")
 		q.counts(0, 1, 0)
 		c.pass(time.Minute)
 		q.counts(1, 0, 0)
-		q.delete(handle).has()
+		q.delete(level7LateReceipt).has()
 		q.counts(0, 0, 0)
 	})
 }

@@ -71,22 +71,19 @@ func TestRequestsWithoutVersion(t *testing.T) {
 	})
 }
 
-// Older nodes would number a topic's messages from 0, and need the Version in a link.
-func TestTopicsFollowTheFeatureLevel(t *testing.T) {
+func TestFIFOTopicsHaveTheirOwnNumbersAndPlainLinks(t *testing.T) {
 	t.Parallel()
-	for level, old := range map[uint16]bool{8: true, 9: false} {
-		withSQSAt(t, 1, level, func(c *sqsClient) {
-			q := c.create("q.fifo")
-			topic := "TopicArn=" + c.form("CreateTopic", "Name=t.fifo&Attributes.entry.1.key=FifoTopic&Attributes.entry.1.value=true").has().values["TopicArn"]
-			c.form("Subscribe", topic+"&Protocol=sqs&Endpoint="+q.arn()).has()
-			number := c.form("Publish", topic+"&Message=m&MessageGroupId=g&MessageDeduplicationId=d").has().values["SequenceNumber"]
-			got := q.call("ReceiveMessage", `"WaitTimeSeconds":20,"AttributeNames":["All"]`).has("Messages.#", "1").values
-			same, versioned := number == got["Messages.0.Attributes.SequenceNumber"], strings.Contains(got["Messages.0.Body"], "&Version=")
-			if len(number) != 20 || same != old || versioned != old {
-				c.t.Errorf("level %d: message %s is received as %v", level, number, got)
-			}
-		})
-	}
+	withSQS(t, 1, func(c *sqsClient) {
+		q := c.create("q.fifo")
+		topic := "TopicArn=" + c.form("CreateTopic", "Name=t.fifo&Attributes.entry.1.key=FifoTopic&Attributes.entry.1.value=true").has().values["TopicArn"]
+		c.form("Subscribe", topic+"&Protocol=sqs&Endpoint="+q.arn()).has()
+		number := c.form("Publish", topic+"&Message=m&MessageGroupId=g&MessageDeduplicationId=d").has().values["SequenceNumber"]
+		got := q.call("ReceiveMessage", `"WaitTimeSeconds":20,"AttributeNames":["All"]`).has("Messages.#", "1").values
+		same, versioned := number == got["Messages.0.Attributes.SequenceNumber"], strings.Contains(got["Messages.0.Body"], "&Version=")
+		if len(number) != 20 || same || versioned {
+			c.t.Errorf("message %s is received as %v", number, got)
+		}
+	})
 }
 
 func TestRegionsApart(t *testing.T) {

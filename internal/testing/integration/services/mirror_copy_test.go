@@ -18,7 +18,6 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
-	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -285,13 +284,5 @@ func TestMirrorKeepsItsRate(t *testing.T) {
 		if took := time.Since(began); took < 19*time.Second || took > 25*time.Second {
 			t.Errorf("400 kB at 20 kB a second took %v", took)
 		}
-	})
-}
-
-func TestMirrorsNeedTheirLevel(t *testing.T) {
-	simrig.Run(t, simtest.Config{Seed: longtest.Seed(t), Nodes: 1}, mirrorwire.Level-1, func(r *simrig.Rig) {
-		r.Client = r.Connect()
-		_, err := r.Client.CallMirrors(r.T.Context(), mirrorwire.Call{Follow: []mirrorwire.Follow{{Topic: "orders", Starts: []int64{0}}}})
-		wantError(r.T, err, "once every node runs this release")
 	})
 }

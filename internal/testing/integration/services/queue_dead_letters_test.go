@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
+	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 )
 
 // toDeadLetters rejects a job, and goes on with the queue of the dead letters.
@@ -39,22 +40,25 @@ func (g *queueRig) described() queuewire.Described {
 
 func TestLookingKeepsDeadLetters(t *testing.T) {
 	t.Parallel()
-	for _, level := range []uint16{node.QueueEntriesLevel - 1, node.QueueEntriesLevel} {
-		withQueueAt(t, 1, level, queuewire.Spec{}, func(g *queueRig) {
-			g.toDeadLetters("a")
-			g.fail("a", 7)
-			g.Must(g.Node(1).Stop())
-			g.Node(1).MaxFeatureLevel = 0
-			g.Must(g.Heal())
-			g.Must(g.AwaitHealthy(g.T.Context()))
-			g.Pass(10 * time.Second) // the level rises
-			g.fail("a", 7)
-			g.count(1, 0, 0, 0)
-			if shown := g.described().Configs[0].Value; *shown != "-1" {
-				g.T.Errorf("from level %d: the limit is shown as %s", level, *shown)
-			}
-		})
+	keepsAfterRestart := func(g *queueRig) {
+		g.Pass(10 * time.Second) // for the backfill
+		g.fail("a", 7)
+		g.count(1, 0, 0, 0)
+		if shown := g.described().Configs[0].Value; *shown != "-1" {
+			g.T.Errorf("the limit is shown as %s", *shown)
+		}
 	}
+	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
+		g.toDeadLetters("a")
+		g.fail("a", 7)
+		g.Must(g.Node(1).Stop())
+		g.Mend()
+		keepsAfterRestart(g)
+	})
+	// The archive is from the same first steps, at feature level 7.
+	simrig.RunFrom(t, simtest.Config{Seed: 1, Nodes: 1}, "testdata/level-7-dead-letter.tar.gz", func(r *simrig.Rig) {
+		keepsAfterRestart(&queueRig{r, 1, queueapi.Queue{Topic: "dlq.q", Group: "dlq.q"}})
+	})
 }
 
 // The limit is the brokers' default, which other queues need not store.

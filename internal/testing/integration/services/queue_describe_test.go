@@ -11,7 +11,6 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -60,21 +59,6 @@ func TestDescribeWaitsForNoOtherQueue(t *testing.T) {
 		}
 		g.describeAtOnce(0)
 	})
-}
-
-// Nodes of the last release do not know the call for the members.
-func TestDescribeBeforeAnUpgradeIsFinished(t *testing.T) {
-	t.Parallel()
-	for _, level := range []uint16{7, queue.MembersLevel - 1} {
-		withQueueAt(t, 1, level, queuewire.Spec{}, func(g *queueRig) {
-			g.publish("a")
-			g.kill("a")
-			g.describeAtOnce(1)
-			if listed, _, err := g.service().States(g.T.Context(), anybody, queueapi.Queue{}, 10); len(listed) != 2 {
-				g.T.Errorf("level %d: %d queues are listed, %v", level, len(listed), err)
-			}
-		})
-	}
 }
 
 func TestNodeTellsTheMembersThatKafkasRequestTells(t *testing.T) {

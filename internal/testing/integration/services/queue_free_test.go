@@ -2,7 +2,6 @@ package services_test
 
 import (
 	"context"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -11,14 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
-	"github.com/fanfold/fanfold/internal/testing/simtest"
-	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 	"github.com/fanfold/fanfold/partition"
 )
 
@@ -161,28 +157,5 @@ func TestJobsThatWaitForTheirDeadLetterAreNotFreed(t *testing.T) {
 		g.settle(queueapi.Reject, g.takeEach("rejected..")...)
 		g.finishLarge(5)
 		g.keepsLarge(3+3+1, 1)
-	})
-}
-
-func TestNothingIsFreedBeforeItsFeatureLevel(t *testing.T) {
-	t.Parallel()
-	cfg := simtest.Config{Seed: 1, Nodes: 1, Trace: simtest.NewTrace(io.Discard)}
-	simrig.Run(t, cfg, node.QueueEntriesLevel-1, func(r *simrig.Rig) {
-		g := &queueRig{r, 1, q}
-		g.heal()
-		g.create(deletesFinished())
-		g.remind()
-		g.finishLarge(10)
-		g.keepsLarge(10, 1)
-		if spared := g.describe().Partitions[0].Spared; spared < 6*largeJob {
-			g.T.Errorf("describe says that %d bytes are spared", spared)
-		}
-		g.Must(g.Node(1).Stop())
-		g.Node(1).MaxFeatureLevel = 0
-		g.heal()
-		g.keepsLarge(3+1, 1)
-		if spared := g.describe().Partitions[0].Spared; spared != 0 {
-			g.T.Errorf("describe says that %d bytes are still spared", spared)
-		}
 	})
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/jobs/steps"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -273,20 +272,6 @@ func TestNodeReadsAtTheNextLeaderAfterACrash(t *testing.T) {
 	})
 }
 
-func TestJobsAreManagedBelowTheLevelOfEntries(t *testing.T) {
-	t.Parallel()
-	withQueueAt(t, 1, node.QueueEntriesLevel-1, queuewire.Spec{}, func(g *queueRig) {
-		g.publish("a1 b1")
-		g.kill("a1 b1")
-		g.wantDead("a1 b1")
-		_, err := g.service().Redrive(g.T.Context(), anybody, jobs.Redrive{Queue: g.queue, Steps: jobs.Steps{Most: 1}})
-		g.Must(err)
-		_, err = g.redriveWith(g.Connect().ChangeJobs, jobs.Redrive{})
-		g.Must(err)
-		g.takeEach("a1 b1")
-	})
-}
-
 // kafkaRequests counts the requests that all nodes have answered, by their names.
 func (g *queueRig) kafkaRequests() map[string]uint64 {
 	counts := map[string]uint64{}
@@ -306,7 +291,7 @@ func (g *queueRig) kafkaRequests() map[string]uint64 {
 
 func TestRoutesOfJobsSendNoKafkaRequestButFetch(t *testing.T) {
 	t.Parallel()
-	simrig.Run(t, simtest.Config{Seed: 1, Nodes: 3, Metrics: true, HTTP: true, Trace: simtest.NewTrace(io.Discard)}, 0, func(r *simrig.Rig) {
+	simrig.Run(t, simtest.Config{Seed: 1, Nodes: 3, Metrics: true, HTTP: true, Trace: simtest.NewTrace(io.Discard)}, func(r *simrig.Rig) {
 		g := &queueRig{r, 1, q}
 		g.create(queuewire.Spec{Queue: q, Partitions: 1})
 		g.publish("a1 a2 a3 a4 a5 a6 b1")

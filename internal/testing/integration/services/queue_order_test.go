@@ -26,13 +26,7 @@ type queueRig struct {
 
 func withQueue(t *testing.T, nodes int, spec queuewire.Spec, test func(*queueRig)) {
 	t.Helper()
-	withQueueAt(t, nodes, 0, spec, test)
-}
-
-// withQueueAt is withQueue for a cluster that is held at a feature level.
-func withQueueAt(t *testing.T, nodes int, level uint16, spec queuewire.Spec, test func(*queueRig)) {
-	t.Helper()
-	simrig.Run(t, simtest.Config{Seed: 1, Nodes: nodes, Metrics: true, Trace: simtest.NewTrace(io.Discard)}, level, func(r *simrig.Rig) {
+	simrig.Run(t, simtest.Config{Seed: 1, Nodes: nodes, Metrics: true, Trace: simtest.NewTrace(io.Discard)}, func(r *simrig.Rig) {
 		g := &queueRig{r, 1, q}
 		spec.Queue, spec.Partitions = g.queue, max(1, spec.Partitions)
 		_, err := g.service().Create(g.T.Context(), anybody, spec)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/schedule"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -159,11 +158,6 @@ func TestWrongSchedulesAreRefused(t *testing.T) {
 		}
 		r.refuses(declaration("a/b", rules{Every: "1h"}), "not a name")
 	})
-}
-
-func TestOlderClusterRefusesSchedules(t *testing.T) {
-	t.Parallel()
-	withSchedulesAt(t, 1, schedule.Level-1, func(r *scheduleRig) { r.refuses(declaration("new", rules{Every: "1h"}), "feature level 9") })
 }
 
 func TestListOfSchedulesHasPages(t *testing.T) {

@@ -29,15 +29,11 @@ type scheduleRig struct {
 }
 
 func withSchedules(t *testing.T, nodes int32, test func(*scheduleRig)) {
-	withSchedulesAt(t, nodes, 0, test)
-}
-
-func withSchedulesAt(t *testing.T, nodes int32, level uint16, test func(*scheduleRig)) {
 	cfg := simtest.Config{
 		Seed: longtest.Seed(t), Nodes: int(nodes), HTTP: true, Metrics: true,
 		Network: simnet.Config{MaxDelay: 2 * time.Millisecond}, Static: map[string]string{"log.cleaner.backoff.ms": "60000"},
 	}
-	simrig.Run(t, cfg, level, func(rig *simrig.Rig) {
+	simrig.Run(t, cfg, func(rig *simrig.Rig) {
 		r := &scheduleRig{Rig: rig, http: rig.NewHTTPClient(2)}
 		defer r.http.Close()
 		for id := range nodes {

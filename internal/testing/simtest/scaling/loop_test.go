@@ -40,7 +40,6 @@ const (
 // setup describes a cluster and its workers.
 type setup struct {
 	nodes     int         // 0: one
-	level     uint16      // the feature level; 0: the newest
 	arguments frame.Table // if not nil, the queue is declared over AMQP
 	program   program
 	prefetch  int
@@ -99,7 +98,6 @@ func simulate(t *testing.T, s setup, test func(*loop)) {
 			l.grpc.CloseIdleConnections()
 			l.must(c.Close())
 		}()
-		c.Node(1).MaxFeatureLevel = s.level
 		l.must(errors.Join(c.Start(), c.AwaitHealthy(ctx)))
 		if s.arguments == nil {
 			l.call(http.MethodPut, "/v1/queues/"+queue, `{"partitions":1,"visibility":"6h","max_deliveries":-1}`)

@@ -153,24 +153,6 @@ func TestConsumersOfAllNodes(t *testing.T) {
 	})
 }
 
-// Until an upgrade is finished, nodes do not report their workers. KEDA gets no number that lacks some.
-func TestBelowFeatureLevel8(t *testing.T) {
-	longtest.FromCI(t, slow)
-	simulate(t, setup{nodes: 3, level: 7, program: pod.overAMQP, prefetch: 1}, func(l *loop) {
-		l.beginWith(6)
-		l.run(steady(3))
-		if a := l.advice(); a.State != advice.Unknown || len(l.pods) != 6 {
-			l.t.Errorf("AMQP, %d pods: %+v", len(l.pods), a)
-		}
-	})
-	simulate(t, setup{nodes: 3, level: 7, program: pod.overHTTP, prefetch: 1}, func(l *loop) {
-		l.run(steady(4))
-		if l.number() < 5 {
-			l.t.Errorf("HTTP: %+v", l.advice())
-		}
-	})
-}
-
 func TestBasicGetWithAutoAckShowsItsSpeedInABacklog(t *testing.T) {
 	simulate(t, setup{program: pod.overBasicGet, autoAck: true}, func(l *loop) {
 		l.fixed = true

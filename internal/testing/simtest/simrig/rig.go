@@ -45,15 +45,20 @@ func Start(t *testing.T, from *backup.Backup, cfg simtest.Config) *Rig {
 	return r
 }
 
-// Run calls test in virtual time, with a healthy cluster and without Client. The cluster is held at a
-// feature level, unless level is 0.
-func Run(t *testing.T, cfg simtest.Config, level uint16, test func(*Rig)) {
+// Run calls test in virtual time, with a healthy cluster and without Client.
+func Run(t *testing.T, cfg simtest.Config, test func(*Rig)) {
+	t.Helper()
+	RunFrom(t, cfg, "", test)
+}
+
+// RunFrom is Run for a cluster that starts on the disks in an archive (simtest.Cluster.LoadDisks), unless that is "".
+func RunFrom(t *testing.T, cfg simtest.Config, archive string, test func(*Rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, cfg)
 		defer r.Stop()
-		for id := range r.Nodes {
-			r.Node(id + 1).MaxFeatureLevel = level
+		if archive != "" {
+			r.Must(r.LoadDisks(t.Context(), archive))
 		}
 		r.Mend()
 		test(r)

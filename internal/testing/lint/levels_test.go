@@ -1,0 +1,45 @@
+package lint_test
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// levelReaders lists the files and directories whose product code may read the cluster's feature level.
+var levelReaders = []string{
+	"cluster/",               // a command must give the same result as at the level at which it was written
+	"internal/node/",         // it waits for the level, raises it, and reports it
+	"internal/featurelevel/", // the state of an upgrade, as operators see it
+	"cmd/fanfold/serve.go",   // a starting node reports an upgrade that is not finalized
+}
+
+// A node serves only at the feature level of the last release or above. So other code needs a check only for a feature
+// that is newer than that release, and the check is deleted one release later.
+func TestFewFilesReadTheFeatureLevel(t *testing.T) {
+	readsLevel := regexp.MustCompile(`\.(Raisable)?FeatureLevel\(\)`)
+	root := os.DirFS(repository)
+	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() && (entry.Name() == ".git" || entry.Name() == "node_modules" || name == "internal/testing") {
+			return fs.SkipDir
+		}
+		isProduct := strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
+		if !isProduct || slices.ContainsFunc(levelReaders, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+			return nil
+		}
+		source, err := fs.ReadFile(root, name)
+		if readsLevel.Match(source) {
+			t.Errorf("%s reads the feature level; if it guards a feature that the last release lacks, add it to levelReaders", name)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

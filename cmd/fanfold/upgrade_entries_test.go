@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/cluster"
 	amqp "github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
@@ -176,7 +175,7 @@ func (s *soak) beginResting(release string, level int) *restingQueues {
 	r.fill("kept-topic")
 	r.released("queue delete kept-topic --if-exists --yes")
 	r.deleted = append(r.deleted, "kept-topic")
-	if level < cluster.QueueEntriesLevel {
+	if level <= gatewaysReleaseLevel {
 		r.leaveParts()
 	}
 	return r
@@ -209,7 +208,7 @@ func (r *restingQueues) leaveParts() {
 	r.deleted = append(r.deleted, "group-deleted")
 }
 
-// upgraded is called when one more node has today's program.
+// upgraded is called during a rolling upgrade, when one more node has today's program.
 func (r *restingQueues) upgraded(node int) {
 	switch node {
 	case 1:
@@ -242,8 +241,8 @@ func (r *restingQueues) consume(job string) (tag uint64) {
 	return tag
 }
 
-// checkBackfill is called when the feature level has risen.
-func (r *restingQueues) checkBackfill() {
+// checkEntries checks that all queues are listed once the feature level has risen.
+func (r *restingQueues) checkEntries() {
 	var list string
 	r.must("list the queues", func() error { // this waits for the backfill
 		result := fanfold(r.t, "", "queue", "list", "--brokers", r.fleet.addresses[0])
@@ -259,7 +258,14 @@ func (r *restingQueues) checkBackfill() {
 	for _, q := range r.all {
 		want(r.t, list, "\n"+q.topic+" ")
 	}
+}
 
+// checkConsumer checks that the AMQP consumer has kept its delivery while the feature level rose, and gets the
+// next job. Only a rolling upgrade has such a consumer, because a full restart closes all connections.
+func (r *restingQueues) checkConsumer() {
+	if r.consumer == nil {
+		return
+	}
 	r.consumer.Send(amqpwire.Ack(r.held))
 	r.consumer.Send(amqpwire.Ack(r.consume("after")))
 	r.awaitCounts(restingQueue{topic: "consumed", group: "consumed"}, func(s queueState) bool { return s.Ready+s.Locked == 0 })

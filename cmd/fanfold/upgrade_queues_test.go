@@ -23,36 +23,18 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// TestRollingUpgradeWithQueuesAndTransactions restarts the nodes of a release one by one with
-// today's program. Meanwhile clients write and read, workers accept and reject jobs, a producer
-// commits and aborts transactions, and a worker acknowledges jobs in transactions. The load goes on
-// while the feature level rises, and through one more round of restarts, in which the nodes load
-// what both versions have stored. Nothing is lost, and nothing is done twice. If the release has
-// gateways, queues are also created, used and deleted by HTTP, SQS and AMQP, at old and new nodes. Others rest
-// meanwhile, and must keep their jobs, settings, bindings and leases when they get their entries.
-// If it has tiered storage, schedules also publish one job for each tick, a queue pushes, a tiered topic grows,
-// and today's program restores a backup of the release.
-func TestRollingUpgradeWithQueuesAndTransactions(t *testing.T) {
-	t.Parallel()
-	t.Run(proctest.LastRelease, func(t *testing.T) {
-		longtest.FromCI(t, "it builds the last release")
-		upgradeWithQueues(t, proctest.LastRelease, proctest.LastReleaseLevel)
-	})
-	t.Run(tieringRelease, func(t *testing.T) {
-		longtest.FromCI(t, "it builds an old release") // the newest one from which the feature level rises
-		upgradeWithQueues(t, tieringRelease, node.TieringLevel)
-	})
-	t.Run(proctest.GatewaysRelease, func(t *testing.T) {
-		longtest.OnlyLong(t, "it builds an old release")
-		upgradeWithQueues(t, proctest.GatewaysRelease, node.DefinitionsLevel)
-	})
-	t.Run(queuesRelease, func(t *testing.T) {
-		longtest.OnlyLong(t, "it builds an old release")
-		upgradeWithQueues(t, queuesRelease, node.QueueTransactionsLevel)
-	})
-}
-
-// upgradeWithQueues upgrades from a release, which has that feature level.
+// upgradeWithQueues upgrades a cluster from a release that has the given feature level. The last release is
+// upgraded node by node, and older ones by a full restart. A rolling restart follows, in which the nodes load
+// what both versions have stored. Nothing may be lost, and nothing may be done twice.
+//
+// Throughout, clients write and read, workers accept and reject jobs, a producer commits and aborts
+// transactions, and a worker acknowledges jobs in transactions.
+//
+// If the release has gateways, queues are also created, used and deleted over HTTP, SQS and AMQP. Other queues
+// are idle, and must keep their jobs, settings, bindings and leases.
+//
+// If the release has tiered storage, schedules also publish one job for each tick, a queue pushes, a tiered
+// topic grows, and today's program restores a backup that the release has made.
 func upgradeWithQueues(t *testing.T, release string, level int) {
 	takeTurn(t)
 	seed := longtest.Seed(t)
@@ -60,7 +42,7 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 		"--set", "group.share.session.timeout.ms=10000", "--set", "group.share.heartbeat.interval.ms=1000")
 	var gateways *soak
 	var metrics string
-	if level >= node.DefinitionsLevel {
+	if level >= gatewaysReleaseLevel {
 		gateways = soakOn(f)
 		metrics = gateways.ports[0].http
 	} else {
@@ -68,7 +50,7 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 		f.node(1).args = append(f.node(1).args, "--http-listen", metrics)
 	}
 	var level10 *level10Load
-	if level >= node.TieringLevel {
+	if level >= tieringReleaseLevel {
 		level10 = gateways.prepareLevel10()
 	}
 	f.startRelease(release)
@@ -110,15 +92,19 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 	if level10 != nil {
 		level10.backUp(resting.released)
 	}
-	f.roll(l, func(s *server) { s.via = nil }, func(s *server) {
-		awaitProgress("after a node's upgrade")
-		if resting != nil {
+	if release == proctest.LastRelease {
+		f.roll(l, func(s *server) { s.via = nil }, func(s *server) {
+			awaitProgress("after a node's upgrade")
 			resting.upgraded(1 + slices.Index(f.nodes, s))
-		}
-	})
+		})
+	} else {
+		f.upgradeByFullRestart(l)
+		awaitProgress("after the full restart")
+	}
 	f.awaitFeatureLevel(metrics, node.FeatureLevel)
 	if resting != nil {
-		resting.checkBackfill()
+		resting.checkEntries()
+		resting.checkConsumer()
 	}
 	f.roll(l, func(*server) {}, func(*server) { awaitProgress("after a node's restart") })
 

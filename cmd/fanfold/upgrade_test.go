@@ -16,20 +16,54 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// The releases, besides those that proctest names, that clusters are upgraded from.
+// The commits of the old releases that proctest does not name.
 const (
-	firstRelease   = "5d88dabfd094"
-	queuesRelease  = "c8d568a22869" // it has queues and transactions, and no gateways
-	tieringRelease = "3d7ba9822492" // it has schedules, pushes, backups and tiered storage
+	firstRelease   = "5d88dabfd094" // 0.1 has only topics and consumer groups
+	queuesRelease  = "c8d568a22869" // 0.2 adds queues and transactions
+	tieringRelease = "3d7ba9822492" // 0.4 adds schedules, pushes, backups and tiered storage
 )
 
-// TestRollingUpgrade restarts the nodes of the first release one by one with today's
-// program, while clients write, read, list, trim, create and delete. Then users, ACLs and quotas
-// are possible, and two more rounds switch security on. Nothing is lost, and afterwards the
-// cluster serves queues, which the release does not have.
+// The feature levels of the old releases.
+const (
+	queuesReleaseLevel   = 4
+	gatewaysReleaseLevel = 7
+	tieringReleaseLevel  = 10
+)
+
+// TestRollingUpgrade restarts the nodes of the last release one by one with today's program, under the load
+// that upgradeWithQueues describes.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	longtest.OnlyLong(t, "it builds an old release")
+	longtest.FromCI(t, "it builds the last release")
+	upgradeWithQueues(t, proctest.LastRelease, proctest.LastReleaseLevel)
+}
+
+// TestUpgradeByFullRestart upgrades clusters that are older than the last release in the only supported way:
+// all nodes stop, and then all start with today's program. Clients keep running throughout.
+func TestUpgradeByFullRestart(t *testing.T) {
+	t.Parallel()
+	t.Run("0.4", func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeWithQueues(t, tieringRelease, tieringReleaseLevel)
+	})
+	t.Run("0.3", func(t *testing.T) {
+		// This is the newest release whose queues have to be migrated to metadata entries.
+		longtest.FromCI(t, "it builds an old release")
+		upgradeWithQueues(t, proctest.GatewaysRelease, gatewaysReleaseLevel)
+	})
+	t.Run("0.2", func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeWithQueues(t, queuesRelease, queuesReleaseLevel)
+	})
+	t.Run("0.1", func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeFirstRelease(t)
+	})
+}
+
+// upgradeFirstRelease upgrades while clients write, read, list, trim, create and delete. Two rolling restarts
+// then switch security on. Nothing is lost, and the cluster serves queues, which the release does not have.
+func upgradeFirstRelease(t *testing.T) {
 	takeTurn(t)
 	seed := longtest.Seed(t)
 	f := newFleet(t, 3, "--set", "log.retention.check.interval.ms=100")
@@ -37,15 +71,7 @@ func TestRollingUpgrade(t *testing.T) {
 	l := newLoad(t, f.target(), seed, plainTopic, rollsTopic, relaxedTopic, trimmedTopic)
 	l.pace = 5
 	l.begin()
-	old := len(f.nodes)
-	f.roll(l, func(s *server) {
-		s.via = nil
-		old--
-	}, func(s *server) {
-		if old > 0 {
-			refusesSecurity(t, s.address)
-		}
-	})
+	f.upgradeByFullRestart(l)
 	logins := f.switchSecurityOn(l)
 	pause(l.life, 2*time.Second)
 	f.checkLogins(logins)
@@ -53,6 +79,32 @@ func TestRollingUpgrade(t *testing.T) {
 	l.check()
 	f.checkComplaints()
 	f.servesQueue(l)
+}
+
+// upgradeByFullRestart stops all nodes, and starts them with today's program. The first node is killed, so
+// today's program has to recover from a crash of the old release, and that node may lack the newest records.
+func (f *fleet) upgradeByFullRestart(l *load) {
+	f.t.Helper()
+	pause(l.life, 2*time.Second) // as in roll, the load runs for a while before the restart
+	f.nodes[0].Kill()
+	for _, s := range f.nodes[1:] {
+		if err := s.Terminate(); err != nil {
+			f.t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(f.t.Context(), readyWithin)
+	defer cancel()
+	for _, s := range f.nodes[1:] {
+		if status, err := s.Wait(ctx); status != exitOK || err != nil {
+			f.t.Fatalf("after SIGTERM: status %d, %v; stderr %s", status, err, s.Stderr())
+		}
+	}
+
+	for _, s := range f.nodes {
+		s.via = nil
+		s.launch()
+	}
+	f.awaitInSync()
 }
 
 // roll restarts one node after the other, each when all are in sync. change comes before a node's
@@ -72,34 +124,17 @@ func (f *fleet) roll(l *load, change, check func(*server)) {
 	}
 }
 
-// changesOfSecurity are what older nodes could not follow in the metadata.
-var changesOfSecurity = []change{
-	{"correct horse\n", "user create alice"},
-	{"", "quota set --user alice produce=100MiB"},
-	{"", "acl add alice read topic " + plainTopic}, // when there is an authorizer
-}
-
-type change struct{ stdin, args string }
-
-// awaitChange makes a change as soon as the cluster takes it: the feature level rises by itself.
-func (f *fleet) awaitChange(c change) {
+// awaitChange runs a command until it succeeds, because a leader may still be moving after a restart.
+func (f *fleet) awaitChange(stdin, args string) {
 	f.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; pause(f.t.Context(), 100*time.Millisecond) {
-		r := fanfold(f.t, c.stdin, append(strings.Fields(c.args), "--brokers", f.addresses[0])...)
+		r := fanfold(f.t, stdin, append(strings.Fields(args), "--brokers", f.addresses[0])...)
 		if r.status == exitOK {
 			return
 		}
 		if time.Now().After(deadline) {
-			f.t.Fatalf("%s: %s", c.args, r.stderr)
+			f.t.Fatalf("%s: %s", args, r.stderr)
 		}
-	}
-}
-
-// refusesSecurity checks that a cluster with older nodes changes nothing of it, and says why.
-func refusesSecurity(t *testing.T, address string) {
-	t.Helper()
-	for _, c := range changesOfSecurity {
-		fail(t, exitFailed, "when every node runs the new release", c.stdin, append(strings.Fields(c.args), "--brokers", address)...)
 	}
 }
 
@@ -108,8 +143,8 @@ func refusesSecurity(t *testing.T, address string) {
 // the first listener, who are super users, notice nothing. It returns the second listeners.
 func (f *fleet) switchSecurityOn(l *load) (logins []string) {
 	f.t.Helper()
-	f.awaitChange(changesOfSecurity[0])
-	f.awaitChange(changesOfSecurity[1])
+	f.awaitChange("correct horse\n", "user create alice")
+	f.awaitChange("", "quota set --user alice produce=100MiB")
 	secrets := filepath.Join(f.root, "secrets")
 	succeed(f.t, "", "cluster", "init-tls", secrets, "--nodes", "1,2,3", "--hosts", "localhost")
 	f.roll(l, func(s *server) {
@@ -123,7 +158,7 @@ func (f *fleet) switchSecurityOn(l *load) (logins []string) {
 			"--set", "ssl.keystore.location="+filepath.Join(own, "tls.crt"), "--set", "ssl.key.location="+filepath.Join(own, "tls.key"),
 			"--set", "authorizer.class.name=StandardAuthorizer", "--set", "super.users=User:ANONYMOUS")
 	}, nil)
-	f.awaitChange(changesOfSecurity[2])
+	f.awaitChange("", "acl add alice read topic "+plainTopic) // this needs the authorizer
 	f.roll(l, func(s *server) { s.args = append(s.args, "--set", "peer.tls.required=true") }, nil)
 	return logins
 }
@@ -154,7 +189,7 @@ func (f *fleet) startRelease(commit string) {
 	f.start()
 }
 
-// servesQueue has a share group accept records, as soon as the feature level lets it.
+// servesQueue has a share group accept records.
 func (f *fleet) servesQueue(l *load) {
 	f.t.Helper()
 	f.createTopic(jobsTopic, 1)

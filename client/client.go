@@ -99,6 +99,8 @@ type Client struct {
 	contact     firstContact
 	transactors transactors
 	ignored     ignoredFields
+
+	versionChecked atomic.Bool // see checkVersion
 }
 
 // New makes a client. It connects when it is used first.

@@ -14,5 +14,6 @@
 //
 // The package speaks Kafka's protocol over franz-go. It has a share consumer of its own, since
 // delays, long locks and reasons travel in fields that only Fanfold knows. Apache Kafka from 4.2
-// on works too, and ignores them. Package fanfoldtest has a broker for tests.
+// on works too, and ignores them. A Fanfold broker must be version 0.5 or later; see [ErrBrokerTooOld].
+// Package fanfoldtest has a broker for tests.
 package client

@@ -195,6 +195,9 @@ func (j Jobs) ask(ctx context.Context, call queuewire.Call) (*queuewire.Answer, 
 
 // call asks any broker. unknown is the error if the brokers take no such calls.
 func (c *Client) call(ctx context.Context, call queuewire.Call, unknown string) (*queuewire.Answer, error) {
+	if err := c.checkVersion(ctx, c.producer); err != nil {
+		return nil, c.dials.explain(err)
+	}
 	call.TimeoutMillis = jobCallMillis
 	switch a, err := call.Ask(ctx, c.producer); {
 	case err != nil:

@@ -117,6 +117,14 @@ type firstContact struct {
 	refusal atomic.Pointer[error] // why the messages were last given up
 }
 
+// watchFirstContact starts the goroutine that accompanies the first messages.
+func (c *Client) watchFirstContact() {
+	c.contact.over.Go(func() {
+		c.awaitContact()
+		c.logOldBroker()
+	})
+}
+
 // awaitContact fails the waiting messages whenever waiting is of no use. None of them was sent.
 func (c *Client) awaitContact() {
 	ctx := c.producer.Context() // it ends with Close

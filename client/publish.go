@@ -129,7 +129,7 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 	if producer == nil {
 		producer = c.producerOf(m.Topic)
 		o.via = producer
-		c.contact.once.Do(func() { c.contact.over.Go(c.awaitContact) })
+		c.contact.once.Do(c.watchFirstContact)
 	}
 	// When the context of a partition's first record ends, franz-go fails all records behind it.
 	if ctx.Done() != nil {

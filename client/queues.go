@@ -137,6 +137,9 @@ func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOpt
 }
 
 func (c *Client) makeQueue(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) (*queuewire.Made, error) {
+	if err := c.checkVersion(ctx, to); err != nil {
+		return nil, err
+	}
 	made, err := queuemake.Make(ctx, to, spec)
 	if err != nil {
 		return nil, err
@@ -234,6 +237,9 @@ func (c *Client) Advice(ctx context.Context, group string) (Advice, error) {
 }
 
 func (c *Client) describeGroup(ctx context.Context, to kmsg.Requestor, asked kmsg.DescribeShareGroupOffsetsRequestGroup) (*kmsg.DescribeShareGroupOffsetsResponseGroup, error) {
+	if err := c.checkVersion(ctx, to); err != nil {
+		return nil, c.dials.explain(err)
+	}
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = append(req.Groups, asked)
 	resp, err := req.RequestWith(ctx, to)

@@ -272,10 +272,10 @@ func TestTopicIsGone(t *testing.T) {
 	}
 }
 
-// olderBrokers do not list one config, and refuse another, as during an upgrade.
-type olderBrokers struct{ kmsg.Requestor }
+// kafkaBrokers ignore calls, do not list one config, and refuse another, as Apache Kafka may.
+type kafkaBrokers struct{ kmsg.Requestor }
 
-func (o olderBrokers) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (o kafkaBrokers) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if req.Key() == kmsg.DescribeCluster.Int16() { // they ignore its tagged field
 		req = kmsg.NewPtrDescribeClusterRequest()
 	}
@@ -299,7 +299,7 @@ func (o olderBrokers) Request(ctx context.Context, req kmsg.Request) (kmsg.Respo
 func TestDefaultsThatBrokersDoNotKnow(t *testing.T) {
 	t.Parallel()
 	c := fanfoldtest.Start(t).Client()
-	made, err := queuemake.Make(t.Context(), olderBrokers{c.Kafka()}, queuewire.Spec{Queue: queuewire.Queue{Topic: "jobs", Group: "jobs"}})
+	made, err := queuemake.Make(t.Context(), kafkaBrokers{c.Kafka()}, queuewire.Spec{Queue: queuewire.Queue{Topic: "jobs", Group: "jobs"}})
 	must(t, err)
 	if len(made.Notes) != 1 || !strings.Contains(made.Notes[0], "fanfold.delivery.delays.invalid=reject, fanfold.delivery.paced=true") || len(ownConfigs(t, c, "jobs")) != 6 {
 		t.Errorf("it has made %+v", made)

@@ -37,7 +37,7 @@ type Redriven struct {
 // dead when it begins, so a job that fails again stays dead. It needs the rights of `fanfold queue redrive`.
 //
 // After an error, the counts may lack up to 100 jobs. Call it again within 10 minutes: until then those jobs are held back,
-// so that none runs twice. If no broker is new enough, the error is [errors.ErrUnsupported], and nothing is changed.
+// so that none runs twice. With Apache Kafka the error is [errors.ErrUnsupported], and nothing is changed.
 // It is [ErrQueueFull] if jobs stay dead because a queue has no room for them.
 func (j Jobs) Redrive(ctx context.Context, queue string, o RedriveOptions) (counts Redriven, _ error) {
 	if o.Most < 0 {
@@ -61,11 +61,14 @@ func (j Jobs) Redrive(ctx context.Context, queue string, o RedriveOptions) (coun
 }
 
 var errNoRedrive = taggedError{
-	errors.New("these brokers cannot redrive for the library: upgrade them, or use `fanfold queue redrive`, or Retry for each job"), errors.ErrUnsupported,
+	errors.New("the library can redrive only with a Fanfold broker, and a group name of at most 255 bytes; try `fanfold queue redrive`"), errors.ErrUnsupported,
 }
 
-// changeJobs is a steps.Stepper. It asks one broker after the other, because some may be down or of an earlier release.
+// changeJobs is a steps.Stepper. It asks one broker after the other, because some may be down.
 func (c *Client) changeJobs(ctx context.Context, ask queuewire.ChangeJobs) (none queuewire.ChangedJobs, failure error) {
+	if err := c.checkVersion(ctx, c.producer); err != nil {
+		return none, c.dials.explain(err)
+	}
 	call := queuewire.Call{Change: &ask, TimeoutMillis: jobCallMillis}
 	if len(c.producer.DiscoveredBrokers()) == 0 {
 		_, _ = (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, c.producer) // the call has its own error
@@ -76,7 +79,7 @@ func (c *Client) changeJobs(ctx context.Context, ask queuewire.ChangeJobs) (none
 			return none, c.dials.explain(err)
 		case err != nil:
 			failure = c.dials.explain(err)
-		case a == nil || a.Failure.IsUnknownCall():
+		case a == nil:
 		case a.Failure == nil:
 			return a.Changed, nil
 		case errors.Is(a.Failure, kerr.BrokerNotAvailable) && a.Changed.Done == 0:

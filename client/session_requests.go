@@ -149,13 +149,12 @@ func (a *answer) types() []int8 {
 	}
 }
 
-// addTags adds the tagged fields for what Kafka's protocol cannot express. Other brokers ignore
+// addTags adds the tagged fields for what Kafka's protocol cannot express. Apache Kafka ignores
 // them.
 func (a *answer) addTags(tags *kmsg.Tags) {
 	switch {
 	case a.delay == notStarted:
 		queuewire.NotStarted(tags)
-		queuewire.Delay(tags, 0) // for earlier releases
 	case a.delay == atOnce:
 		queuewire.Delay(tags, 0)
 	case a.delay > 0:

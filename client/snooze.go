@@ -21,7 +21,7 @@ func Snooze(d time.Duration) error { return snoozing{d} }
 // message can be snoozed any number of times. With order by key, later messages with its key wait for it.
 // In [Client.SubscribeInOrder], its whole partition waits, unless the partition goes to another member.
 //
-// Apache Kafka and brokers below feature level 11 cannot snooze. There it is a [Message.Nack] that counts. The client logs
+// Apache Kafka cannot snooze. There it is a [Message.Nack] that counts. The client logs
 // that, and [Message.Wait] returns [errors.ErrUnsupported].
 func (m *Message) Snooze(d time.Duration) {
 	m.decide(verdict{kind: snooze, delay: max(d, time.Millisecond)})
@@ -31,13 +31,13 @@ const noSnooze = "the brokers cannot snooze, so the delivery counts as failed"
 
 var errNoSnooze = fmt.Errorf("%s: %w", noSnooze, errors.ErrUnsupported)
 
-// releaseInstead sends a release in place of a snooze that a broker does not know. It returns false for other
+// releaseInstead sends a release in place of a snooze that Apache Kafka has refused. It returns false for other
 // refusals. The caller holds mu.
 func (p *partition) releaseInstead(a answer, err error) bool {
 	if a.kind != snooze || !errors.Is(err, kerr.InvalidRequest) {
 		return false
 	}
-	p.member.log.Warn(noSnooze+"; that needs Fanfold with feature level 11", "queue", p.member.queue, "group", p.member.group,
+	p.member.log.Warn(noSnooze+" (a Fanfold broker is required)", "queue", p.member.queue, "group", p.member.group,
 		"partition", p.number, "offset", a.first, "count", a.hi-a.lo)
 	a.kind, a.reason = release, noSnooze
 	for i := a.lo; i < a.hi; i++ {

@@ -28,10 +28,15 @@ func (m *member) makeGroup(ctx context.Context) error {
 	})
 	defer slow.Stop()
 	for try := 0; ; try++ {
-		err := m.setUpGroup(ctx)
+		err := m.client.checkVersion(ctx, m.groups)
+		if err == nil {
+			err = m.setUpGroup(ctx)
+		}
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return ctx.Err()
+		case errors.Is(err, ErrBrokerTooOld):
+			return err
 		case queuewire.CauseOf(err) == queuewire.WasDeleted:
 			return fmt.Errorf("group %s of topic %s: %w; to work on the topic again, make the queue with: %s", m.group, m.queue, err, m.createCommand())
 		case errors.Is(err, ErrNoQueue):
@@ -142,12 +147,12 @@ func (m *member) beginOldest(ctx context.Context) error {
 	if len(resp.Resources) == 1 && queuewire.BeginsOldest(&resp.Resources[0].UnknownTags) {
 		return errorOf(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
 	}
-	return m.setOldest(ctx)
+	return m.beginOldestOnKafka(ctx)
 }
 
-// setOldest is beginOldest for brokers that do not know the tagged field. It needs the right to
+// beginOldestOnKafka is beginOldest for Apache Kafka, which ignores the tagged field. It needs the right to
 // alter the group's configs.
-func (m *member) setOldest(ctx context.Context) error {
+func (m *member) beginOldestOnKafka(ctx context.Context) error {
 	describe := kmsg.NewPtrDescribeConfigsRequest()
 	asked := kmsg.NewDescribeConfigsRequestResource()
 	asked.ResourceType, asked.ResourceName, asked.ConfigNames = kmsg.ConfigResourceTypeGroupConfig, m.group, []string{setting.Reset}

@@ -3,6 +3,7 @@ package main
 import (
 	"io"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -34,6 +35,9 @@ type app struct {
 	securityFlags securityFlags
 	profile       profile.Profile // that is used
 	security      *admin.Security // what the flags say; nil: nobody has asked yet
+
+	acceptsOldBrokers bool      // the command is one of upgradeCommands
+	oldBrokerWarning  sync.Once // a command may connect several times
 
 	unexplained error // of --help for a verb that does not exist
 }

@@ -3,16 +3,44 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/admin"
 )
 
-// connect returns a client that a broker has answered, or an error that names the addresses
-// and says what to do.
+// upgradeCommands only warn of a broker that is too old, because an operator needs them to back up and upgrade its cluster.
+var upgradeCommands = []string{"fanfold backup create", "fanfold chart", "fanfold cluster"}
+
+func isUpgradeCommand(cmd *cobra.Command) bool {
+	return slices.ContainsFunc(upgradeCommands, func(path string) bool { return strings.HasPrefix(cmd.CommandPath(), path) })
+}
+
+// connect is connectToAnyVersion, but it refuses a Fanfold broker that is too old.
 func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*admin.Client, error) {
+	c, err := a.connectToAnyVersion(ctx, opts...)
+	if err != nil {
+		return nil, err
+	}
+	err = c.CheckVersion(ctx)
+	switch {
+	case err == nil:
+	case a.acceptsOldBrokers:
+		a.oldBrokerWarning.Do(func() { fmt.Fprintln(a.stderr, a.errStyle.alert("warning:"), err) })
+	default:
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// connectToAnyVersion returns a client that a broker has answered, or an error that names the addresses
+// and says what to do.
+func (a *app) connectToAnyVersion(ctx context.Context, opts ...kgo.Opt) (*admin.Client, error) {
 	security, err := a.clientSecurity()
 	if err != nil {
 		return nil, err

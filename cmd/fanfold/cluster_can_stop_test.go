@@ -24,7 +24,7 @@ func TestReplaceLeavesOtherBrokersAlone(t *testing.T) {
 	threeNodes(t).kill(3)
 	fail(t, exitFailed, "node 1 is up", "", "cluster", "replace", "1", "--execute")
 	want(t, succeed(t, "", "cluster", "replace", "3"), "copy 3 replicas (30.0 MiB)", "Nothing was changed")
-	fail(t, exitFailed, "needs Fanfold at feature level 10", "", "cluster", "replace", "3", "--execute")
+	fail(t, exitFailed, "needs Fanfold 0.5 or later", "", "cluster", "replace", "3", "--execute")
 }
 
 func TestPlanOfReplaceNamesWhatWouldBeRefused(t *testing.T) {

@@ -29,7 +29,7 @@ func TestOldClusterWaitsForAllNodes(t *testing.T) {
 	f.createTopic("orders", 3)
 	publish := func(record string) {
 		t.Helper()
-		succeed(t, record+"\n", "produce", "orders", "--brokers", strings.Join(f.addresses, ","))
+		f.node(2).succeedInOwnVersion(record+"\n", "produce", "orders", "--brokers", strings.Join(f.addresses, ","))
 	}
 	awaitNotReady := func(texts ...string) {
 		t.Helper()

@@ -90,7 +90,7 @@ func (a *app) connectSource(ctx context.Context, s *fromFlags, known []string) (
 	}
 	var c *admin.Client
 	if err == nil {
-		c, err = source.connect(ctx, mirror.ClientOptions()...)
+		c, err = source.connectToAnyVersion(ctx, mirror.ClientOptions()...)
 	}
 	if err == nil || errors.Is(err, admin.ErrInterrupted) {
 		return c, source.brokers, err

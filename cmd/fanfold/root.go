@@ -190,6 +190,7 @@ func (a *app) addClientFlags(flags *pflag.FlagSet) {
 // checkClientFlags refuses the client flags for verbs that do not use them.
 func (a *app) checkClientFlags(cmd *cobra.Command, _ []string) error {
 	if isClientVerb(cmd) {
+		a.acceptsOldBrokers = isUpgradeCommand(cmd)
 		if a.timeout <= 0 {
 			return usagef("--timeout must be above 0, for example 30s")
 		}

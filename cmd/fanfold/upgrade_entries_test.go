@@ -116,7 +116,7 @@ func (r *restingQueues) stateOf(q restingQueue) (s queueState) {
 const restingJobs = 5
 
 func (r *restingQueues) fill(topic string) {
-	succeed(r.t, strings.Repeat("job\n", restingJobs), "produce", topic, "--brokers", r.fleet.addresses[0])
+	r.fleet.node(1).succeedInOwnVersion(strings.Repeat("job\n", restingJobs), "produce", topic, "--brokers", r.fleet.addresses[0])
 }
 
 // lease takes a job for longer than the test lasts.
@@ -230,7 +230,7 @@ func (r *restingQueues) upgraded(node int) {
 // consume publishes a job, which must be the next that the consumer gets.
 func (r *restingQueues) consume(job string) (tag uint64) {
 	r.t.Helper()
-	succeed(r.t, job+"\n", "produce", "consumed", "--brokers", r.fleet.addresses[0])
+	r.fleet.node(1).succeedInOwnVersion(job+"\n", "produce", "consumed", "--brokers", r.fleet.addresses[0])
 	ctx, cancel := context.WithTimeout(r.life, soakStall)
 	defer cancel()
 	got, err := r.consumer.Await(ctx, amqp.BasicDeliver, amqp.BasicCancel)

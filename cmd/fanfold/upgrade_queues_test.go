@@ -73,7 +73,7 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 		l.produce(producer{topics: []string{jobsTopic}, idempotent: true, burst: 20}, client, random)
 	})
 	workers := l.hire(jobsWorkers)
-	orders := l.beginOrders()
+	orders := l.beginOrders(f.node(1))
 	var queues *soakQueues
 	if gateways != nil {
 		queues = gateways.beginQueues()
@@ -165,12 +165,13 @@ type orderLoad struct {
 	*load
 	outcomes          []outcome // by the order's number; only the producer uses it until the load ends
 	commits, receipts atomic.Int64
+	awaitsUpgrade     atomic.Bool // the library has refused the brokers, so there are no receipts yet
 }
 
-func (l *load) beginOrders() *orderLoad {
+func (l *load) beginOrders(first *server) *orderLoad {
 	l.t.Helper()
 	o := &orderLoad{load: l}
-	succeed(l.t, "", "queue", "create", ordersQueue, "--partitions", fmt.Sprint(orderItems), "--max-deliveries", "100", "--backoff", "0",
+	first.succeedInOwnVersion("", "queue", "create", ordersQueue, "--partitions", fmt.Sprint(orderItems), "--max-deliveries", "100", "--backoff", "0",
 		"--brokers", l.brokers.addresses[0])
 	l.brokers.createTopic(receiptsTopic, 3)
 	l.client(o.produce)
@@ -181,7 +182,7 @@ func (l *load) beginOrders() *orderLoad {
 	}
 	ctx, cancel := context.WithCancel(l.life) // it works on after the load, until the queue is empty
 	ended := make(chan error)
-	go func() { ended <- c.Subscribe(ctx, ordersQueue, o.work, client.Options{Concurrency: 4}) }()
+	go func() { ended <- o.subscribe(ctx, c) }()
 	l.t.Cleanup(func() {
 		cancel()
 		if err := errors.Join(<-ended, c.Close()); err != nil && !errors.Is(err, context.Canceled) {
@@ -191,7 +192,22 @@ func (l *load) beginOrders() *orderLoad {
 	return o
 }
 
+// subscribe works on the orders as soon as the library accepts the version of the brokers.
+func (o *orderLoad) subscribe(ctx context.Context, c *client.Client) error {
+	for {
+		err := c.Subscribe(ctx, ordersQueue, o.work, client.Options{Concurrency: 4})
+		if !errors.Is(err, client.ErrBrokerTooOld) {
+			return err
+		}
+		o.awaitsUpgrade.Store(true)
+		if !pause(ctx, 100*time.Millisecond) {
+			return err
+		}
+	}
+}
+
 func (o *orderLoad) work(ctx context.Context, m *client.Message) error {
+	o.awaitsUpgrade.Store(false)
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	err := m.AckWith(ctx, client.Message{Topic: receiptsTopic, Value: m.Value})
@@ -257,7 +273,7 @@ func (o *orderLoad) awaitProgress(when string) {
 	o.t.Helper()
 	ctx, cancel := context.WithTimeout(o.life, 2*time.Minute)
 	defer cancel()
-	for commits, receipts := o.commits.Load(), o.receipts.Load(); o.commits.Load() < commits+3 || o.receipts.Load() < receipts+3; {
+	for commits, receipts := o.commits.Load(), o.receipts.Load(); o.commits.Load() < commits+3 || o.receipts.Load() < receipts+3 && !o.awaitsUpgrade.Load(); {
 		if !pause(ctx, 50*time.Millisecond) {
 			o.t.Fatalf("%s there were only %d commits and %d receipts in two minutes", when, o.commits.Load()-commits, o.receipts.Load()-receipts)
 		}

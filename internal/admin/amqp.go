@@ -98,7 +98,7 @@ func (c *AMQP) Call(ctx context.Context, method, path string, body, into any) (c
 	case resp.StatusCode == http.StatusServiceUnavailable && !bytes.Contains(answer, []byte(`"reason"`)):
 		refused.Reason = "the node is starting; try again"
 	case ok || json.Unmarshal(answer, &refused) != nil || refused.Reason == "":
-		return false, fmt.Errorf("%s answers %s, and not as Fanfold's API for AMQP does; is it the HTTP port of a node of this release, with the right one of http and https?", c.base, resp.Status)
+		return false, fmt.Errorf("%s answers %s, and not as Fanfold's API for AMQP does; is it the HTTP port of a Fanfold node, with the right one of http and https?", c.base, resp.Status)
 	case resp.StatusCode == http.StatusUnauthorized && c.security.User == "":
 		refused.Reason += "; log in with --user"
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -31,9 +30,6 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 	if len(brokers) == 0 {
 		brokers = c.SeedBrokers()
 	}
-	if newer := c.newer.Load(); newer != nil {
-		brokers = slices.Insert(brokers, 0, newer)
-	}
 	var last error
 	for _, b := range brokers {
 		resp, err := askBroker(ctx, b, limit, req)
@@ -52,26 +48,13 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 	return nil, last
 }
 
-// askNewer is for a request with a tagged field that the first broker has ignored, as nodes of an older
-// release do during an upgrade. It returns the first answer that knows the field, or nil. From then on, askAny
-// begins with that broker.
-func (c *Client) askNewer(ctx context.Context, req kmsg.Request, knows func(kmsg.Response) bool) kmsg.Response {
-	for _, b := range c.DiscoveredBrokers() {
-		if resp, err := askBroker(ctx, b, c.options.Timeout, req); err == nil && knows(resp) {
-			c.newer.Store(b)
-			return resp
-		}
-	}
-	return nil
-}
-
 const apiVersionsKey = 18
 
 // notServedError says that brokers do not know a request.
 type notServedError struct{ key int16 }
 
 func (e *notServedError) Error() string {
-	return fmt.Sprintf("the brokers do not know the request %s; if the cluster is being upgraded, they do when every node runs the new release", kmsg.NameForKey(e.key))
+	return fmt.Sprintf("the brokers do not know the request %s", kmsg.NameForKey(e.key))
 }
 
 // ask sends a request to one broker. It does not use up the time that is needed to ask

@@ -48,15 +48,13 @@ type Options struct {
 // because that explains why a request was never answered.
 type Client struct {
 	*kgo.Client
-	Admin        Admin
-	groups       *groupcall.Sender
-	options      Options
-	more         []kgo.Opt
-	newer        atomic.Pointer[kgo.Broker] // see askNewer
-	called       atomic.Pointer[kgo.Broker] // it has answered the last call about queues
-	turns        atomic.Uint32              // see anyBroker
-	olderBrokers atomic.Bool                // they do not know the calls about many jobs
-	dialing      struct {
+	Admin   Admin
+	groups  *groupcall.Sender
+	options Options
+	more    []kgo.Opt
+	called  atomic.Pointer[kgo.Broker] // it has answered the last call about queues
+	turns   atomic.Uint32              // see anyBroker
+	dialing struct {
 		sync.Mutex
 		address string
 		err     error      // nil after a success
@@ -246,6 +244,17 @@ func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
 	c.groups = groupcall.Via(cl)
 	c.Admin.SetTimeoutMillis(int32(min(answerTime(o.Timeout).Milliseconds(), math.MaxInt32)))
 	return c, nil
+}
+
+// CheckVersion returns queuewire.ErrBrokerTooOld for a Fanfold broker before 0.5, and otherwise nil. It ignores a
+// request that fails, because Apache Kafka before 2.8 does not serve it, and an outage shows in the next request.
+func (c *Client) CheckVersion(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, c.options.Timeout/4))
+	defer cancel()
+	if err := queuewire.CheckBrokerVersion(ctx, c.Client); errors.Is(err, queuewire.ErrBrokerTooOld) {
+		return fmt.Errorf("%s: %w", strings.Join(c.options.Brokers, ", "), err)
+	}
+	return nil
 }
 
 // connectTimeout is how long to wait for a connection.

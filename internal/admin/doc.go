@@ -7,8 +7,9 @@
 // progress to a function of the caller. The command line writes the structs with JSON names for
 // -o json, so these names must not change.
 //
-// It holds no rule of a queue. It sends calls, runs package jobs, and words the results for the command line. The files
-// that are marked as fallbacks do the work of a call with Kafka's requests: for Apache Kafka, and below feature level 8.
+// It holds no rule of a queue. It sends calls, runs package jobs, and words the results for the command line. The kafka_….go
+// files do the work of a call with Kafka's own requests. They serve Apache Kafka, groups whose names are too long for a
+// call (over 255 bytes), and the source of a mirror, which may be any version of Fanfold.
 //
 //	cluster.go, quorum.go       nodes, disks, and the Raft groups of metadata and partitions
 //	status.go, health.go        whether a cluster is well, and what to do if it is not
@@ -21,9 +22,9 @@
 //	topics.go, topics_….go      topics and their configs
 //	queues.go, queues_….go      the calls about queues, and their JSON
 //	queues_advice.go            the command line's remedy for each finding
-//	fallback_….go               fallbacks: describing, listing, creating and deleting queues
+//	kafka_….go                  describing, listing, creating and deleting queues without calls
 //	job.go, jobs_many.go        the calls about jobs, and their JSON
-//	jobs_kafka.go               what package jobs needs, for brokers without these calls
+//	jobs_cluster.go             what package jobs needs when it runs in a client, with any broker
 //	records/ a package of its own: reading and publishing records
 //	configs.go                  configs of running brokers
 //	acls.go, acls_words.go      who may do what, also as people write it

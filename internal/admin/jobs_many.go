@@ -57,7 +57,7 @@ func PeekRecords(ctx context.Context, c *Client, q Queue, states []string, most 
 
 // PeekJobs is a jobs.Pager.
 func (c *Client) PeekJobs(ctx context.Context, ask queuewire.PeekJobs) (page queuewire.Peeked, err error) {
-	a, err := c.callIfKnown(ctx, queuewire.Call{Peek: &ask}, len(ask.After))
+	a, err := c.callAboutMany(ctx, queuewire.Call{Peek: &ask}, len(ask.After))
 	if err == nil && a == nil {
 		page, err = jobs.PagesOf(c.Cluster())(ctx, ask)
 	} else if a != nil {
@@ -70,7 +70,7 @@ func (c *Client) PeekJobs(ctx context.Context, ask queuewire.PeekJobs) (page que
 func (c *Client) ChangeJobs(ctx context.Context, ask queuewire.ChangeJobs) (changed queuewire.ChangedJobs, _ error) {
 	calling, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*c.Timeout())
 	defer cancel()
-	a, err := c.callIfKnown(calling, queuewire.Call{Change: &ask}, len(ask.At.After))
+	a, err := c.callAboutMany(calling, queuewire.Call{Change: &ask}, len(ask.At.After))
 	if err == nil && a == nil {
 		changed, err = jobs.StepsOf(c.Cluster(), c.Timeout())(ctx, ask)
 	} else if a != nil {
@@ -82,10 +82,10 @@ func (c *Client) ChangeJobs(ctx context.Context, ask queuewire.ChangeJobs) (chan
 // maxCursorPartitions is for how many partitions a cursor surely fits into a call.
 const maxCursorPartitions = 1000
 
-// callIfKnown sends a call that released brokers do not know. Then both results are nil, and the client does not ask again.
-// With a failure, it also returns the answer.
-func (c *Client) callIfKnown(ctx context.Context, call queuewire.Call, partitions int) (*queuewire.Answer, error) {
-	if c.olderBrokers.Load() || partitions > maxCursorPartitions {
+// callAboutMany sends a call about many jobs. Both results are nil if the client has to do the work itself: with Apache
+// Kafka, for a group name over 255 bytes, and for a cursor that is too large. With a failure, it also returns the answer.
+func (c *Client) callAboutMany(ctx context.Context, call queuewire.Call, partitions int) (*queuewire.Answer, error) {
+	if partitions > maxCursorPartitions {
 		return nil, nil
 	}
 	if call.Change != nil && c.options.Calls == nil && len(c.DiscoveredBrokers()) == 0 { // a long change must outlive its first broker
@@ -94,8 +94,7 @@ func (c *Client) callIfKnown(ctx context.Context, call queuewire.Call, partition
 	switch a, _, err := c.send(ctx, call); {
 	case err != nil:
 		return nil, err
-	case a == nil || a.Failure.IsUnknownCall():
-		c.olderBrokers.Store(true)
+	case a == nil:
 		return nil, nil
 	case a.Failure != nil:
 		return a, a.Failure

@@ -14,8 +14,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// call asks a broker about a queue. Both results are nil if the brokers take no such calls. The caller then does the
-// work with Kafka's requests.
+// call asks a broker about a queue. Both results are nil with Apache Kafka, and if the group's name has more than 255
+// bytes. The caller then does the work with Kafka's requests.
 func (c *Client) call(ctx context.Context, q Queue, call queuewire.Call) (*queuewire.Answer, error) {
 	a, _, err := c.send(ctx, call)
 	if err == nil && a != nil && a.Failure != nil {
@@ -92,15 +92,15 @@ func withEnding(f *queuewire.Failure, commandLine, others string) error {
 
 // askQueue returns some details of a queue. It may be without its topic.
 func askQueue(ctx context.Context, c *Client, d queuewire.Describe) (*QueueState, error) {
-	told, err := kafkaCluster{c}.describe(ctx, d)
+	told, err := remoteCluster{c}.describe(ctx, d)
 	if err != nil {
 		return nil, err
 	}
 	return jobs.StateOf(&told)
 }
 
-// PageOfQueues returns a page of the queues. more says that others follow. Brokers without the call have no pages,
-// so all their queues are read, and without l.Most all are returned.
+// PageOfQueues returns a page of the queues. more says that others follow. Apache Kafka has no pages,
+// so all its queues are read, and without l.Most all are returned.
 func PageOfQueues(ctx context.Context, c *Client, l queuewire.List) (queues []QueueState, more bool, _ error) {
 	a, err := c.call(ctx, Queue{}, queuewire.Call{List: &l})
 	if err != nil {
@@ -144,8 +144,8 @@ func KnownQueues(ctx context.Context, c *Client) (all []Queue) {
 	}
 }
 
-// ErrNoFileCalls is the error of CallFile at brokers that have no such calls.
-var ErrNoFileCalls = errors.New("these brokers cannot do this: they are Apache Kafka, or an older release of Fanfold")
+// ErrNoFileCalls is the error of CallFile with Apache Kafka.
+var ErrNoFileCalls = errors.New("these brokers cannot do this (a Fanfold broker is required)")
 
 // CallFile sends a call of package apply to a node, and returns the answer's JSON.
 func (c *Client) CallFile(ctx context.Context, call json.RawMessage) (json.RawMessage, error) {

@@ -54,7 +54,7 @@ func CreateQueue(ctx context.Context, c *Client, spec queuewire.Spec) (*queuewir
 	case a != nil:
 		return &a.Made, nil
 	}
-	return CreateInSteps(ctx, c, spec)
+	return createWithKafkaRequests(ctx, c, spec)
 }
 
 // AddConfig adds a config to a spec, unless that has it from a flag or a field of its own.

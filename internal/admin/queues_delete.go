@@ -85,7 +85,7 @@ func deleteByID(ctx context.Context, c *Client, d queuewire.Delete) (*queuewire.
 	case err != nil:
 		return nil, err
 	case planned == nil:
-		return DeleteInSteps(ctx, c, d)
+		return deleteWithKafkaRequests(ctx, c, d)
 	case d.DryRun:
 		return &planned.Deleted, nil
 	}
@@ -94,7 +94,7 @@ func deleteByID(ctx context.Context, c *Client, d queuewire.Delete) (*queuewire.
 	case err != nil:
 		return nil, err
 	case a == nil:
-		return nil, withCode(kerr.BrokerNotAvailable, fmt.Errorf("delete %s: the broker that answered is still being upgraded; try again", d.Queue))
+		return nil, withCode(kerr.BrokerNotAvailable, fmt.Errorf("delete %s: the broker has ignored the request; try again", d.Queue))
 	case a.Failure == nil:
 		return &a.Deleted, nil
 	case repeated && isMissing(a.Failure): // the first answer was lost

@@ -53,8 +53,8 @@ func (v *Cluster) isClear(p TopicPartition) bool {
 	return !slices.ContainsFunc(d.ISR, func(id int32) bool { return q.progress(id).Lag < 0 })
 }
 
-// isFanfold reports whether the brokers are known to be Fanfold's. Its first releases do not say
-// whether topics are hidden, and a user may lack the right to see node.draining.
+// isFanfold reports whether the brokers are known to be Fanfold's. Versions before 0.4 do not report
+// whether topics are hidden. They must not pass for Apache Kafka, or can-stop would ignore their majorities.
 func (v *Cluster) isFanfold() bool {
 	return v.tellsHidden || slices.ContainsFunc(v.nodes, func(n *Node) bool { return n.Draining != nil })
 }

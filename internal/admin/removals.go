@@ -11,15 +11,15 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// ErrNoPreview says that a broker is older than WouldRemove.
-var ErrNoPreview = errors.New("the broker cannot count what this removes; it can once all nodes run this release")
+// ErrNoPreview is the error of WouldRemove with Apache Kafka, and for a group name over 255 bytes.
+var ErrNoPreview = errors.New("the broker cannot count what this removes")
 
 // WouldRemove asks the brokers what a change would remove. It is nil for nothing.
 func WouldRemove(ctx context.Context, c *Client, p queuewire.Preview) (*queuewire.Removals, error) {
 	switch a, _, err := c.send(ctx, queuewire.Call{Preview: &p}); {
 	case err != nil:
 		return nil, err
-	case a == nil || a.Failure.IsUnknownCall():
+	case a == nil:
 		return nil, ErrNoPreview
 	case a.Failure != nil:
 		return nil, a.Failure

@@ -7,14 +7,12 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-var errCannotReplace = fmt.Errorf("replacing a node needs Fanfold at feature level %d; use a new node, and: fanfold cluster decommission", cluster.ReplaceNodeLevel)
+var errCannotReplace = errors.New("replacing a node needs Fanfold 0.5 or later; use a new node, and: fanfold cluster decommission")
 
 // Replacement is the state of a node whose disk is lost.
 type Replacement struct {
@@ -85,10 +83,6 @@ func (r *Replacement) Execute(ctx context.Context, c *Client) error {
 	}
 	resp := kresp.(*kmsg.UnregisterBrokerResponse)
 	err = answerError(doing, resp.ErrorCode, resp.ErrorMessage)
-	// An older broker tries to remove the node. That only succeeds without replicas, and is as good then.
-	if errors.Is(err, kerr.InvalidRequest) && !queuewire.IsReplace(&resp.UnknownTags) {
-		return errCannotReplace
-	}
 	r.Executed = err == nil
 	return err
 }

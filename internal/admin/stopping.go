@@ -19,7 +19,7 @@ type RightsChange struct {
 }
 
 // WouldStop returns a sentence for each push, subscription and schedule that a change would stop. If the brokers
-// cannot tell, one sentence says so. Apache Kafka has no such work, and in earlier releases it has no owner and goes on.
+// cannot tell, one sentence says so. Apache Kafka has no such work.
 func WouldStop(ctx context.Context, c *Client, change RightsChange) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout/2) // the change itself needs time too
 	defer cancel()
@@ -30,7 +30,7 @@ func WouldStop(ctx context.Context, c *Client, change RightsChange) (lines []str
 	a, _, err := c.send(ctx, queuewire.Call{Rights: &asked})
 	switch {
 	case err != nil:
-	case a == nil || a.Failure.IsUnknownCall():
+	case a == nil:
 		return nil
 	case a.Failure != nil:
 		err = a.Failure

@@ -35,15 +35,6 @@ func (c *Client) askAllTopics(ctx context.Context) (_ kadm.TopicDetails, told bo
 			return nil, false, c.Explain(ctx, "find out whether topics are hidden", err)
 		}
 	}
-	if !told && hidden {
-		c.askNewer(ctx, req, func(resp kmsg.Response) bool {
-			all, stillHidden, told := topicsInMetadata(resp)
-			if told {
-				topics, hidden = all, stillHidden
-			}
-			return told
-		})
-	}
 	if hidden {
 		return topics, told, errTopicsHidden
 	}
@@ -71,8 +62,8 @@ func topicsInMetadata(kresp kmsg.Response) (topics kadm.TopicDetails, hidden, to
 	return topics, hidden, told
 }
 
-// hiddenOnDisks is for brokers that do not say whether they hide topics. ACLs do not filter the list of
-// what is on their disks.
+// hiddenOnDisks is for Apache Kafka, which does not report whether it hides topics. ACLs do not filter the list of
+// what is on its disks.
 func (c *Client) hiddenOnDisks(ctx context.Context, seen kadm.TopicDetails) (bool, error) {
 	asking, cancel := context.WithTimeout(ctx, min(askTimeout, c.options.Timeout/4))
 	defer cancel()

@@ -90,7 +90,7 @@ func DescribeTransactions(ctx context.Context, c *Client, ids []string, missing 
 
 func (c *Client) explainTransactions(ctx context.Context, doing string, err error) error {
 	if errors.Is(err, kerr.UnsupportedVersion) {
-		return fmt.Errorf("%s: the brokers do not know transactions; they begin when every node of the cluster runs a release that does", doing)
+		return fmt.Errorf("%s: the brokers do not support this request about transactions", doing)
 	}
 	return c.Explain(ctx, doing, err)
 }

@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -131,11 +130,6 @@ func declareAtNode(ctx context.Context, c *admin.Client, thing declared.Thing, m
 	call := FileCall{Entry: &declared.File{}, Mode: m}
 	call.Entry.Add(thing)
 	a, err := callFile(ctx, c, call)
-	if v, ok := thing.(*declared.VirtualHost); ok && lacksField(err) { // RabbitMQ's definitions often have a description
-		call.Entry.VirtualHosts[0] = &declared.VirtualHost{Name: v.Name, QueueType: v.QueueType, Mark: v.Mark}
-		a, err = callFile(ctx, c, call)
-		a.Outcome.Detail = cmp.Or(a.Outcome.Detail, declared.NoAboutYet)
-	}
 	return a.Outcome, err
 }
 

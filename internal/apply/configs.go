@@ -149,7 +149,7 @@ func (of configured) refusal(right string, code int16, message *string) error {
 // gives to a stream is not its own. A default counts as set, because an export names it in place of a removed config.
 func uncover(ctx context.Context, c *admin.Client, topic string, has map[string]kadm.Config) error {
 	a, err := callFile(ctx, c, FileCall{Covered: topic})
-	if err != nil && !lacksField(err) {
+	if err != nil {
 		return err
 	}
 	for name, config := range has {

@@ -27,10 +27,6 @@ var partsOfFanfold = []exportPart{{"cluster", exportCluster}, {"client_metrics",
 // it fails if the caller may not see all of it. The cluster may also be Apache Kafka 2.8 or later.
 func Export(ctx context.Context, c *admin.Client, partial bool) (*declared.File, []declared.Comment, error) {
 	a, err := callFile(ctx, c, FileCall{Export: true, Whole: true, Partial: partial})
-	if lacksField(err) {
-		a, err = callFile(ctx, c, FileCall{Export: true})
-		a.Notes = append(a.Notes, "the configs of groups and many settings of AMQP and SQS queues are left out, because the node runs an older release")
-	}
 	parts := partsOfFanfold
 	switch {
 	case errors.Is(err, admin.ErrNoFileCalls):
@@ -38,9 +34,6 @@ func Export(ctx context.Context, c *admin.Client, partial bool) (*declared.File,
 		a = FileAnswer{Comments: slices.Clone(commentsOnKafka)}
 	case err != nil:
 		return nil, nil, err
-	}
-	for _, note := range a.Notes {
-		a.Comments = append(a.Comments, declared.Comment{Part: "cluster", Text: note})
 	}
 	for _, part := range parts {
 		var hidden hiddenError
@@ -54,11 +47,6 @@ func Export(ctx context.Context, c *admin.Client, partial bool) (*declared.File,
 		}
 	}
 	return &a.File, a.Comments, nil
-}
-
-// lacksField reports whether a node of an earlier release has refused a field of a call. It has no code for that.
-func lacksField(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "json: unknown field")
 }
 
 func exportUsers(ctx context.Context, c *admin.Client, into *FileAnswer) error {

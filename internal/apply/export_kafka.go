@@ -27,7 +27,7 @@ var partsOfKafka = []exportPart{
 
 // commentsOnKafka say what no export of such brokers has.
 var commentsOnKafka = []declared.Comment{
-	{Part: "cluster", Text: "these brokers are Apache Kafka, or an older Fanfold, so queues, the configs of groups and subscriptions to metrics are left out"},
+	{Part: "cluster", Text: "these brokers are Apache Kafka, so queues, the configs of groups and subscriptions to metrics are left out"},
 	{Part: "topics", Text: "replication factors are left out, so each topic gets the usual one of the new cluster"},
 	{Part: "users", Text: "super users are left out, and so are users who have neither an ACL nor a password for SCRAM"},
 }

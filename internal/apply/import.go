@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -50,18 +51,39 @@ func (d Declarer) Import(ctx context.Context, plan *rabbitdefs.Plan, dryRun bool
 
 // OverHTTP returns the Declarer of `fanfold amqp import`, which reaches only a node's HTTP port. It deletes nothing.
 func OverHTTP(ctx context.Context, c *admin.AMQP) (Declarer, error) {
-	type flag struct{ Name, State string }
-	var flags []flag
-	_, err := peek(ctx, c, &flags, "feature-flags")
-	stores := slices.Contains(flags, flag{PoliciesFlag, "enabled"})
-	storesAbout := slices.Contains(flags, flag{AboutFlag, "enabled"})
+	if err := checkFlags(ctx, c); err != nil {
+		return nil, err
+	}
 	return func(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
-		o, err := amqpEntry{c, e, m, stores, storesAbout}.declare(ctx)
+		o, err := amqpEntry{c, e, m}.declare(ctx)
 		if refused, ok := errors.AsType[*admin.RefusedError](err); ok && refused.Status != http.StatusUnauthorized && refused.Status != http.StatusServiceUnavailable {
 			return declared.Outcome{Result: declared.Failed, Detail: refused.Reason}, nil
 		}
 		return o, err
-	}, err
+	}, nil
+}
+
+var errNoFlags = errors.New("the management API at this URL is not that of Fanfold 0.5 or later; check the URL, or upgrade the broker")
+
+// checkFlags returns an error if the broker's feature flags show that it would not store all definitions.
+func checkFlags(ctx context.Context, c *admin.AMQP) error {
+	type flag struct{ Name, State string }
+	var flags []flag
+	_, err := c.Call(ctx, http.MethodGet, admin.APIPath("feature-flags"), nil, &flags)
+	refused, _ := errors.AsType[*admin.RefusedError](err)
+	switch {
+	case refused != nil && refused.Status == http.StatusNotFound:
+		return errNoFlags
+	case refused != nil && refused.Status < http.StatusInternalServerError: // the declarations report what the caller lacks
+		return nil
+	case err != nil:
+		return err
+	case slices.Contains(flags, flag{AboutFlag, "enabled"}):
+		return nil
+	case slices.Contains(flags, flag{PoliciesFlag, "enabled"}):
+		return queuewire.ErrBrokerTooOld
+	}
+	return errNoFlags
 }
 
 // peek reports whether a path exists. If the caller may not see it, the declaration that follows says so.
@@ -78,8 +100,6 @@ type amqpEntry struct {
 	*admin.AMQP
 	declared.Entry
 	declared.Mode
-	stores      bool // see PoliciesFlag
-	storesAbout bool // see AboutFlag
 }
 
 func (e amqpEntry) declare(ctx context.Context) (declared.Outcome, error) {
@@ -124,9 +144,6 @@ func skipped(why string) (declared.Outcome, error) {
 
 // user never changes the password of a user that exists.
 func (e amqpEntry) user(ctx context.Context, u *declared.User) (declared.Outcome, error) {
-	if !e.stores {
-		return skipped(declared.NoUsersYet)
-	}
 	if found, err := peek(ctx, e.AMQP, nil, "users", u.Name); found || err != nil {
 		return e.Outcome(true), err
 	}
@@ -138,26 +155,20 @@ func (e amqpEntry) user(ctx context.Context, u *declared.User) (declared.Outcome
 
 func (e amqpEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (declared.Outcome, error) {
 	body := map[string]any{}
-	if e.stores && v.QueueType != "" {
+	if v.QueueType != "" {
 		body["default_queue_type"] = v.QueueType
 	}
-	if e.storesAbout && v.Description != "" {
+	if v.Description != "" {
 		body["description"] = v.Description
 	}
-	if e.storesAbout && len(v.Tags) > 0 {
+	if len(v.Tags) > 0 {
 		body["tags"] = v.Tags
 	}
-	o, err := e.send(ctx, http.MethodPut, body, "vhosts", v.Name)
-	if !e.storesAbout && (v.Description != "" || len(v.Tags) > 0) {
-		o.Detail = declared.NoAboutYet
-	}
-	return o, err
+	return e.send(ctx, http.MethodPut, body, "vhosts", v.Name)
 }
 
 func (e amqpEntry) object(ctx context.Context, list string, o rabbitdefs.Object) (declared.Outcome, error) {
-	if e.stores {
-		o.Policy = o.Implied
-	}
+	o.Policy = o.Implied
 	return e.send(ctx, http.MethodPut, o, list, o.VirtualHost, o.Name)
 }
 
@@ -165,9 +176,6 @@ func (e amqpEntry) policy(ctx context.Context, p *rabbitdefs.Policy) (o declared
 	path := []string{"policies", p.VirtualHost, p.Name}
 	if p.Operator {
 		path[0] = "operator-policies"
-	}
-	if !e.stores {
-		return skipped(declared.NoPoliciesYet)
 	}
 	var stored json.RawMessage
 	found, err := peek(ctx, e.AMQP, &stored, path...)

@@ -3,7 +3,6 @@ package apply
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -22,7 +21,6 @@ type Planner struct {
 	Warning string
 
 	client *admin.Client
-	old    bool // a broker has refused a call of this release
 }
 
 // To returns the Planner for the cluster of a client. Each step may take the client's time-out.
@@ -114,19 +112,9 @@ func failed(err error) declared.Outcome {
 	return declared.Outcome{Result: declared.Failed, Detail: admin.PlainText(err)}
 }
 
-var errOldBrokers = errors.New("this needs brokers of a newer release")
-
-// ask sends a call that the last release does not have. The error of such a broker is errOldBrokers.
+// ask sends a call within the client's timeout. With Apache Kafka the error is admin.ErrNoFileCalls.
 func (p *Planner) ask(ctx context.Context, call FileCall) (FileAnswer, error) {
-	if p.old {
-		return FileAnswer{}, errOldBrokers
-	}
 	ctx, cancel := context.WithTimeout(ctx, p.client.Timeout())
 	defer cancel()
-	a, err := callFile(ctx, p.client, call)
-	if errors.Is(err, admin.ErrNoFileCalls) || lacksField(err) {
-		p.old = true
-		err = errOldBrokers
-	}
-	return a, err
+	return callFile(ctx, p.client, call)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -64,9 +65,9 @@ func (p *Planner) preview(ctx context.Context, plan Report) error {
 		}
 		others := joinPolicies(step, plan[i+1:])
 		harm, err := p.harmOf(ctx, step, earlier)
-		if errors.Is(err, errOldBrokers) {
+		if errors.Is(err, admin.ErrNoFileCalls) {
 			if !step.minor || step.isNew && step.Entries.Queues != nil { // the topic of a new queue may be there, and grow
-				a.Risks = append(a.Risks, guessRisks(ctx, p.client, a)...)
+				a.Risks = append(a.Risks, risksOnKafka(ctx, p.client, a)...)
 			}
 			continue
 		}

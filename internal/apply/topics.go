@@ -84,7 +84,7 @@ func declareTopicWith(ctx context.Context, c *admin.Client, t *declared.Topic, w
 	case t.FollowsQueue() && !m.DryRun:
 		return o, errors.New("made_by_queue: no queue has created this topic; check its name, or remove the field")
 	}
-	// In earlier releases only queues get three replicas by default, and the file may put a queue on this topic.
+	// The file may put a queue on this topic, so the topic gets as many replicas as a queue's would.
 	usual, err := callFile(ctx, c, FileCall{Replicas: true})
 	if err != nil {
 		return o, err

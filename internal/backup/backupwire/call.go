@@ -74,7 +74,7 @@ type Call struct {
 
 	Time     time.Time     `json:"time,omitzero"`       // for Done
 	MaxPause time.Duration `json:"max_pause,omitempty"` // for Take; zero means DefaultPause
-	Partial  bool          `json:"partial,omitempty"`   // for Take: partitions may be Leaderless. Older nodes ignore it
+	Partial  bool          `json:"partial,omitempty"`   // for Take: partitions may be Leaderless
 	Mark     string        `json:"mark,omitempty"`
 }
 
@@ -125,7 +125,7 @@ type Segment struct {
 }
 
 // ErrNotServed says that a broker has ignored a call.
-var ErrNotServed = errors.New("the broker takes no backups: it is Apache Kafka, or an older release of Fanfold")
+var ErrNotServed = errors.New("the broker takes no backups: it is Apache Kafka, or older than Fanfold 0.4")
 
 // Ask sends the call. A Failure is returned as the error.
 func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {

@@ -17,13 +17,6 @@ const (
 	Skipped = "skipped" // Fanfold has no such thing, or only a part of it
 )
 
-// What an entry of AMQP is told by a cluster that is being upgraded.
-const (
-	NoUsersYet    = "this needs feature level 9; create the user with: fanfold user create NAME"
-	NoPoliciesYet = "below feature level 9 it is applied only to what is in this file; import again after the upgrade"
-	NoAboutYet    = "its description and tags are left out; they need feature level 11"
-)
-
 // Mode says how to apply one entry.
 type Mode struct {
 	DryRun bool `json:"dry_run,omitempty"`

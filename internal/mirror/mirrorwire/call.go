@@ -94,7 +94,7 @@ type Mirror struct {
 }
 
 // ErrNotServed says that a broker has ignored a call.
-var ErrNotServed = errors.New("the broker has no mirrors: it is Apache Kafka, or an older release of Fanfold")
+var ErrNotServed = errors.New("the broker has no mirrors: it is Apache Kafka, or older than Fanfold 0.5")
 
 // Ask sends the call. A Failure of the whole call is returned as the error.
 func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {

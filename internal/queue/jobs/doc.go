@@ -3,7 +3,7 @@
 //
 // [Find] returns a page of jobs, and [Change] takes one bounded step through them. Both reach the cluster only through the
 // five methods of [Cluster]. A node implements these in package queueapi, with a caller's rights. Package admin
-// implements them with Kafka's requests, for brokers of earlier releases.
+// implements them with Kafka's requests, for the work that runs in a client.
 //
 //	cluster.go                  the five methods
 //	job.go, letter.go           a job, and what a dead letter says about it

@@ -17,7 +17,7 @@ const MaxDue = queuewire.MostRuns
 // askedTogether is how many partitions one call asks at a time.
 const askedTogether = 64
 
-// findDue needs feature level 8. Of the cursors of its page, only Ends is set.
+// findDue sets only Ends among the cursors of its page.
 func findDue(ctx context.Context, c Cluster, q *Query) (*Page, error) {
 	source, err := q.source(ctx, c)
 	if err != nil {

@@ -22,7 +22,7 @@ func partitionsOf(ctx context.Context, c Cluster, q Queue) ([]QueuePartition, er
 }
 
 // Purge has a group give up the records of one span that no worker has. Without a span it does that in all
-// partitions, which is for brokers that lack the call.
+// partitions, which a client needs for a group whose name is too long for a call.
 func Purge(ctx context.Context, c Cluster, asked queuewire.Purge, only *Span) (purged queuewire.Purged, _ error) {
 	q := asked.Queue
 	partitions, err := partitionsOf(ctx, c, q)

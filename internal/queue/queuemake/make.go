@@ -51,7 +51,7 @@ type maker struct {
 // error is a [*Refusal].
 func InSteps(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) (*queuewire.Made, error) {
 	if spec.Push != (queuewire.Push{}) {
-		return nil, errors.New("these brokers cannot push: they are Apache Kafka, or not all of them run this release")
+		return nil, errors.New("a push needs a Fanfold broker, and a group name of at most 255 bytes")
 	}
 	spec.Configs = maps.Clone(spec.Configs)
 	m := &maker{brokers: brokers{to, spec.DryRun}, spec: spec}
@@ -252,7 +252,7 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 		if _, named := asked[name]; named || now.own || now.value == defaults[name] {
 			continue
 		}
-		if known { // during an upgrade a broker lists configs that the cluster does not accept yet
+		if known { // Apache Kafka may refuse the value, for example if it is outside the broker's bounds
 			err := check(map[string]string{name: defaults[name]})
 			if err == nil {
 				changes[name] = defaults[name]
@@ -265,7 +265,7 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 		leftOut = append(leftOut, name+"="+defaults[name])
 	}
 	if len(leftOut) > 0 {
-		m.note("the queue is without %s, which these brokers do not know; Fanfold does, once all nodes run this release", strings.Join(leftOut, ", "))
+		m.note("the queue is without %s, which these brokers do not support (a Fanfold broker is required)", strings.Join(leftOut, ", "))
 	}
 	return changes, nil
 }

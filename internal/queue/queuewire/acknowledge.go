@@ -23,7 +23,7 @@ const (
 )
 
 // AcceptIn is the acknowledgement type that accepts records when a transaction commits. It is a new
-// type, not just a tag, so that other brokers refuse it. They would ignore an unknown tag and
+// type, not just a tag, so that Apache Kafka refuses it. Kafka would ignore an unknown tag and
 // accept the records at once.
 const AcceptIn int8 = 100
 

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -80,12 +79,6 @@ func (f *Failure) Error() string { return f.Text }
 
 func (f *Failure) Unwrap() error { return kerr.ErrorForCode(f.Code) }
 
-// IsUnknownCall reports whether the broker is older than the call, or than one of its fields. Released brokers
-// have no cause for that, so only their text tells. f may be nil.
-func (f *Failure) IsUnknownCall() bool {
-	return f != nil && f.Code == kerr.InvalidRequest.Code && strings.Contains(f.Text, "json: unknown field")
-}
-
 // CauseOf returns the cause of the Failure in an error, or "".
 func CauseOf(err error) Cause {
 	if f, ok := errors.AsType[*Failure](err); ok {
@@ -107,7 +100,8 @@ func NewTimedRequest(millis int32) TimedRequest {
 
 func (r TimedRequest) Timeout() int32 { return r.millis }
 
-// Ask sends the call. The Answer is nil if the broker does not take such calls; it has then done nothing.
+// Ask sends the call. The Answer is nil with Apache Kafka, and for most calls about a group whose name has more than
+// 255 bytes. The broker has then done nothing.
 func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	req := NewTimedRequest(c.TimeoutMillis)
 	if c.Job != nil && c.Job.Edit != nil && c.Job.Edit.Value != nil {

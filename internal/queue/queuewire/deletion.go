@@ -11,7 +11,7 @@ const tagDeletion = 10000 // of a DeleteTopics request
 
 // Deletion says that a DeleteTopics request is for the topics of a queue. The broker then deletes none
 // of them if another queue needs one. If the request itself names no topic, the broker only checks, and
-// answers for Topic. Brokers that do not know the field answer such a request with no topics.
+// answers for Topic. Apache Kafka ignores the field, and answers such a request with no topics.
 type Deletion struct {
 	Topic, Group    string
 	DeadTopic       string // the queue's own; "": none

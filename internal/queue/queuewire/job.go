@@ -56,7 +56,7 @@ const (
 	DeleteJob     JobAction = "delete"
 )
 
-// CancelRunningJob is CancelJob, also for a job that a worker has. It needs feature level 11.
+// CancelRunningJob is CancelJob, also for a job that a worker has.
 const CancelRunningJob JobAction = "cancel running"
 
 // These are between nodes, for Hold and EndHold.
@@ -182,4 +182,4 @@ func JobStates() []string {
 }
 
 // NoJobCalls says why brokers give no answer to these calls.
-const NoJobCalls = "these brokers know no single jobs: that needs Fanfold with feature level 8 on all nodes"
+const NoJobCalls = "these brokers cannot show or change single jobs (a Fanfold broker is required)"

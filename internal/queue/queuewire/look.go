@@ -21,7 +21,7 @@ type Describe struct {
 	// These ask for the fields of Described with the same names.
 	RoutedTo      bool `json:"routed_to,omitempty"`
 	PrivateCopies bool `json:"private_copies,omitempty"`
-	// DeadCounts asks for Described.DeadCounts, and says how much may be read for that. Released brokers refuse it.
+	// DeadCounts asks for Described.DeadCounts, and says how much may be read for that.
 	DeadCounts *Amount `json:"dead_counts,omitempty"`
 }
 

@@ -30,5 +30,5 @@ type PushStatus struct {
 // PushQuestion asks the node that posts the jobs of a queue for its PushStatus.
 type PushQuestion struct {
 	Queue
-	Resume bool `json:"resume,omitempty"` // it also ends all waits of the queue; older nodes ignore that
+	Resume bool `json:"resume,omitempty"` // it also ends all waits of the queue
 }

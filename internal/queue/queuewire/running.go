@@ -8,7 +8,7 @@ import (
 )
 
 // Snooze is the acknowledgement type that releases records for the time of TagDelay, and does not count their
-// delivery. Like AcceptIn it is a new type, so that brokers which would count the delivery refuse it.
+// delivery. Like AcceptIn it is a new type, so that Apache Kafka, which would count the delivery, refuses it.
 const Snooze int8 = 101
 
 // Why a running job was stopped. The error INVALID_RECORD_STATE has these texts, and clients look for them, so they

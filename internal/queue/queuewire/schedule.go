@@ -100,4 +100,4 @@ type Schedules struct {
 }
 
 // NoSchedules says why brokers give no answer to a ScheduleCall.
-const NoSchedules = "these brokers have no schedules: that needs Fanfold with feature level 9 on all nodes"
+const NoSchedules = "these brokers have no schedules (a Fanfold broker is required)"

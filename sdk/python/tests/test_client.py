@@ -146,13 +146,36 @@ class ClientTest(unittest.TestCase):
         self.work(jobs(90_000, "a", "b"), block, lambda _: returned.set() or OK, concurrency=2)
         self.assertIn("b", self.first("nack")["receipts"])
 
-    def test_a_wrapped_coroutine_runs_and_an_older_broker_gets_a_nack_for_a_snooze(self):
+    def test_a_wrapped_coroutine_runs_and_can_snooze(self):
         async def snooze():
             await asyncio.sleep(0)
             raise Snooze(2)
 
-        self.work(jobs(90_000, "a"), lambda _: snooze(), lambda _: problem(404, "not_found"))
-        self.assertEqual(self.first("nack")["delay"], "2000ms")
+        self.work(jobs(90_000, "a"), lambda _: snooze(), lambda _: OK)
+        self.assertEqual(self.first("snooze")["delay"], "2000ms")
+
+    def test_a_worker_reports_a_broker_before_0_5_and_gives_its_jobs_back_unstarted(self):
+        taken = jobs(0, "a")
+        del taken["messages"][0]["visibility_ms"]
+        started = []
+        with self.assertRaisesRegex(FanfoldError, "older than Fanfold 0.5 and must be upgraded") as raised:
+            self.fake(lambda call: taken if call["action"] == "take" else OK).subscribe("q", started.append)
+        self.assertEqual(raised.exception.code, "broker_too_old")
+        self.assertEqual(started, [])
+        self.assertTrue(self.first("nack")["not_started"])
+
+    def test_a_publisher_reports_a_broker_before_0_5_that_refuses_a_repeat(self):
+        refusal = problem(400, "invalid", detail='there is no parameter "repeat" here; there are: none')
+        queue = self.fake(lambda call: refusal if "repeat" in call else problem(503, "unavailable"))
+        with self.assertRaisesRegex(FanfoldError, "must be upgraded") as raised:
+            queue.publish("q", 1, id="a")
+        self.assertEqual(raised.exception.code, "uncertain")
+
+    def test_other_refusals_do_not_make_a_broker_too_old(self):
+        for answer in (problem(403, "denied"), problem(404, "not_found"), problem(400, "invalid"), {"status": 404}):
+            with self.assertRaises(FanfoldError) as raised:
+                self.fake(lambda _, answer=answer: answer).subscribe("q", print)
+            self.assertEqual(raised.exception.code, answer.get("code", "invalid"))
 
     def test_a_forked_child_has_its_own_connection_and_leaves_that_of_its_parent_alone(self):
         program = """
@@ -287,15 +310,21 @@ logged.wait()
         self.work(jobs(90_000, "a"), lambda _: Reject(), lambda _: passed.wait() and OK, lambda _: passed.set() or OK)
         self.assertTrue(passed.is_set())
 
-    @patch("fanfold._leases.EXTEND_WITHIN", 0)
     @patch("fanfold._leases.FAILOVER", 0)
-    @patch("fanfold._leases.USUAL_VISIBILITY", 0)
-    @patch("fanfold._worker.SHORTEST_VISIBILITY", LIMIT)
     def test_a_return_after_an_outage_is_an_ack_unless_the_handler_has_seen_the_stop(self):
-        def deaf(job):
-            threading.Event.wait(job.stopped, LIMIT)
+        def work_through_outage(wait):
+            started = threading.Event()
 
-        self.work(jobs(0, "a"), deaf, lambda _: OK)
+            def handler(job):
+                started.set()
+                self.assertTrue(wait(job.stopped, LIMIT))
+
+            def node(call):
+                return problem(503, "unavailable") if call["action"] == "extend" and started.is_set() else OK
+
+            self.work(jobs(1000, "a"), handler, node)
+
+        work_through_outage(threading.Event.wait)  # the library does not notice this way of waiting
         self.assertEqual(self.first("ack")["receipts"], ["a"])
-        self.work(jobs(0, "a"), lambda job: job.stopped.wait(LIMIT), lambda _: OK)
+        work_through_outage(lambda stopped, limit: stopped.wait(limit))
         self.assertIn("no node", self.first("nack")["reason"])

@@ -5,9 +5,7 @@ import { ATTEMPT_MS, type Attempt, type Transport } from "./transport.js";
 import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
 
 const TICK_MS = 50;
-/** Older brokers do not tell a job's time-out. It is then extended often enough for the shortest one. */
 const SHORTEST_VISIBILITY_MS = 1000;
-const USUAL_VISIBILITY_MS = 30_000;
 /** A new leader keeps a lease for this time, however short the time-out is. */
 const FAILOVER_MS = 10_000;
 /** An extension also finds out whether the job is cancelled, so a long time-out must not make it rare. */
@@ -18,11 +16,6 @@ const FRESH_MS = 2000;
 const FIRST_ANSWER_MS = 3000;
 /** Each reason or delay needs a request of its own, and each open request a connection. */
 const MAX_OPEN_FAILURES = 8;
-
-/** An older broker lacks the route. A cluster in an upgrade answers 503, and only the text tells that from an outage. */
-function cannotSnooze(error: FanfoldError | undefined): boolean {
-  return error !== undefined && (error.code === "not_found" || error.message.includes("feature level"));
-}
 
 /** A worker's hold on a job, from the take until the broker confirms the answer. */
 export class Lease {
@@ -40,7 +33,7 @@ export class Lease {
   #signalRead = false;
 
   constructor(readonly taken: Taken, sentAt: number) {
-    this.visibilityMs = taken.visibility_ms ?? SHORTEST_VISIBILITY_MS;
+    this.visibilityMs = taken.visibility_ms ?? SHORTEST_VISIBILITY_MS; // a job without one is only given back: see brokerTooOld
     this.intervalMs = Math.min(this.visibilityMs / 3, EXTEND_WITHIN_MS);
     this.confirmedAt = sentAt;
     this.extendAt = sentAt + this.intervalMs;
@@ -143,11 +136,6 @@ export class Leases {
       const { action, ...fields } = leases[0].verdict;
       const timeoutMs = Math.min(FIRST_ANSWER_MS * (failures + 1), ATTEMPT_MS);
       const errors = await this.#post(action, leases, fields, { timeoutMs });
-      if (action === "snooze" && errors.every(cannotSnooze)) {
-        this.transport.warnSeldom(`cannot snooze, so a nack uses up a delivery: ${errors[0]?.message}`);
-        for (const lease of leases) lease.verdict = { action: "nack", reason: "snoozed", ...fields };
-        continue;
-      }
       for (const [i, lease] of leases.entries()) {
         if (!errors[i]?.temporary) this.settled(lease, errors[i], repeated || failures > 0);
       }
@@ -208,7 +196,7 @@ export class Leases {
     const due: Lease[] = [];
     this.#tickedAt = now;
     for (const lease of this.held) {
-      const visibilityMs = lease.taken.visibility_ms ?? USUAL_VISIBILITY_MS;
+      const { visibilityMs } = lease;
       if (blockedMs > visibilityMs / 2) {
         this.#block = { at: now, visibilityMs };
         this.transport.warnSeldom("the event loop was blocked, so fewer jobs run for a while; use a worker thread, or a longer visibility");

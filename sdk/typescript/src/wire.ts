@@ -33,7 +33,18 @@ export interface Taken extends Value {
   headers?: (Value & { key: string })[];
 }
 
+/**
+ * Brokers before 0.5 do not report their version. They are recognised, without an extra request, by two responses
+ * that no later broker gives: a job without `visibility_ms`, and the refusal of a name that 0.5 introduced.
+ */
+export function brokerTooOld(): FanfoldError {
+  return new FanfoldError("broker_too_old", "this broker is older than Fanfold 0.5 and must be upgraded");
+}
+
+const UNKNOWN_BEFORE_05 = /(no parameter|unknown field) "(repeat|max_running_time)"/;
+
 export function errorOf(problem: Problem): FanfoldError {
+  if (problem.code === "invalid" && UNKNOWN_BEFORE_05.test(problem.detail)) return brokerTooOld();
   const uncertain = problem.code === "unavailable" && !problem.not_stored;
   return new FanfoldError(uncertain ? "uncertain" : problem.code, problem.detail);
 }

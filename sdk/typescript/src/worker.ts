@@ -6,7 +6,7 @@ import { ACK, Delivery, NOT_NOW, NOT_STARTED, Reject, RetryAfter, Snooze, verdic
 import { Leases, type Lease } from "./leases.js";
 import { backoff, until } from "./timers.js";
 import type { Transport } from "./transport.js";
-import { MAX_BATCH, chunks, errorOf, queuePath, type Result, type Taken } from "./wire.js";
+import { MAX_BATCH, brokerTooOld, chunks, errorOf, queuePath, type Result, type Taken } from "./wire.js";
 
 /** A return is an ack, and an exception is a nack. See also Reject, RetryAfter and Snooze. */
 export type Handler<T> = (job: Job<T>) => unknown;
@@ -184,12 +184,12 @@ export class Worker<T> {
     const path = `${this.#path("/take")}&max=${max}&wait=${waitMs}ms`;
     const body = acks.length > 0 ? JSON.stringify({ ack: acks.map((lease) => lease.taken.receipt) }) : undefined;
     const sentAt = performance.now();
-    const late = (reply: unknown) => {
+    const giveBack = (reply: unknown) => {
       const messages = (reply as { messages?: Taken[] } | undefined)?.messages ?? [];
       for (const taken of messages) this.#leases.answer(this.#leases.add(taken, sentAt), NOT_STARTED);
     };
     this.#polling = waitMs > 0;
-    const answer = await this.transport.send<{ messages: Taken[]; acks?: Result[] }>("POST", path, { body, waitMs, late });
+    const answer = await this.transport.send<{ messages: Taken[]; acks?: Result[] }>("POST", path, { body, waitMs, late: giveBack });
     this.#polling = false;
     if (answer instanceof FanfoldError) {
       // One bad receipt fails a whole take, so the acks go on by themselves.
@@ -200,6 +200,10 @@ export class Worker<T> {
       return undefined;
     }
     answer.acks?.forEach(({ error }, i) => this.#leases.settled(acks[i]!, error && errorOf(error), false));
+    if (answer.messages.some((taken) => taken.visibility_ms === undefined)) {
+      giveBack(answer); // otherwise each restart of the worker would count as an attempt
+      throw brokerTooOld();
+    }
     return answer.messages.map((taken) => this.#leases.add(taken, sentAt));
   }
 

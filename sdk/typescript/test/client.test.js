@@ -121,6 +121,28 @@ test("a second last attempt is snoozed, and so is a job that still runs here", l
   assert.deepEqual(started, ["a", "c"]);
 });
 
+test("a worker reports a broker before 0.5, and gives its jobs back unstarted", limit, async (t) => {
+  const { queue, calls } = await fake(t, taking(jobs(undefined, "a")));
+  const error = { code: "broker_too_old", message: /older than Fanfold 0.5 and must be upgraded/ };
+  await assert.rejects(queue.subscribe("q", () => assert.fail("the job has started")), error);
+  assert.deepEqual(calls.filter((call) => call.not_started).map((call) => call.receipts), [["a"]]);
+});
+
+test("a publisher reports a broker before 0.5 that refuses a repeat", limit, async (t) => {
+  const refusal = problem(400, "invalid", { detail: 'there is no parameter "repeat" here; there are: none' });
+  const { queue } = await fake(t, (call) => (call.repeat ? refusal : problem(503, "unavailable")));
+  await assert.rejects(queue.publish("q", 1, { id: "a" }), { code: "uncertain", message: /must be upgraded/ });
+});
+
+test("other refusals do not make a broker too old", limit, async (t) => {
+  const answers = [problem(403, "denied"), problem(404, "not_found"), problem(400, "invalid"), { status: 404 }];
+  const codes = await Promise.all(answers.map(async (answer) => {
+    const { queue } = await fake(t, () => answer);
+    return queue.subscribe("q", () => {}).catch((error) => error.code);
+  }));
+  assert.deepEqual(codes, ["denied", "not_found", "invalid", "invalid"]);
+});
+
 test("a worker takes one job at a time after a long block", limit, async (t) => {
   let now = 0;
   t.mock.method(performance, "now", () => now);

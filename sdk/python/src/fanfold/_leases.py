@@ -15,9 +15,8 @@ from ._log import log
 from ._transport import ATTEMPT, Transport, backoff
 from ._wire import MAX_BATCH, FanfoldError, Json, chunks, duration, errors_of
 
-# Older brokers do not tell a job's time-out. It is then extended often enough for the shortest one.
-SHORTEST_VISIBILITY = 1.0
-USUAL_VISIBILITY = 30.0
+# For a job that is made for a test, or is only given back: see broker_too_old.
+USUAL_VISIBILITY_MS = 30_000
 # A new leader keeps a lease for this time, however short the time-out is.
 FAILOVER = 10.0
 # An extension also finds out whether the job is cancelled, so a long time-out must not make it rare.
@@ -72,8 +71,8 @@ class Lease:
         self.taken = taken
         self.name: str = taken["job"]
         self.last_attempt: bool = taken.get("last_attempt", False)
-        self.visibility: float | None = taken.get("visibility_ms", 0) / 1000 or None
-        self.interval = min((self.visibility or SHORTEST_VISIBILITY) / 3, EXTEND_WITHIN)
+        self.visibility: float = taken.get("visibility_ms", USUAL_VISIBILITY_MS) / 1000
+        self.interval = min(self.visibility / 3, EXTEND_WITHIN)
         self.confirmed_at = sent_at  # when the last confirmed request was sent; the time-out began later
         self.extend_at = sent_at + self.interval
         self.attempts = 0  # extensions since the last confirmed one
@@ -94,11 +93,6 @@ class Lease:
             log.warning("job %s must stop: %s", self.name, reason)
             self.stop_reason = reason
             self.stopped.set()
-
-
-def _cannot_snooze(error: FanfoldError | None) -> bool:
-    """An older broker lacks the route. A cluster in an upgrade answers 503: only the text tells that from an outage."""
-    return error is not None and (error.code == "not_found" or "feature level" in error.message)
 
 
 def _requests_of(leases: list[Lease], key: Callable[[Lease], Hashable]) -> list[list[Lease]]:
@@ -147,11 +141,6 @@ class Leases:
             timeout = min(FIRST_ANSWER * (failures + 1), ATTEMPT)
             async with nullcontext() if verdict is ACK else self._open_failures:
                 errors = await self._post(leases, timeout=timeout, **verdict._asdict())
-            if verdict.action == "snooze" and all(map(_cannot_snooze, errors)):
-                self._transport.warn_seldom(f"cannot snooze, so a nack uses up a delivery: {errors[0]}")
-                for lease in leases:
-                    lease.verdict = Verdict("nack", "snoozed", verdict.delay)
-                continue
             for lease, error in zip(leases, errors, strict=True):
                 if not (error and error.temporary):
                     self.settled(lease, error, repeated or failures > 0)
@@ -171,7 +160,7 @@ class Leases:
         due = [lease for lease in self.held if now >= lease.extend_at]
         for lease in due:
             # The extensions go on: if the lease has survived, the job must not start elsewhere while its handler runs.
-            if now - lease.confirmed_at >= max(lease.visibility or USUAL_VISIBILITY, FAILOVER + lease.interval):
+            if now - lease.confirmed_at >= max(lease.visibility, FAILOVER + lease.interval):
                 doubt = FanfoldError("lease_ended", "no node has extended it in time; another worker may have it")
                 lease.stop(doubt, sure=False)
         # A partition without a leader must not hold up the extensions of the others.

@@ -2,6 +2,7 @@
 
 import base64
 import math
+import re
 from datetime import timedelta
 from typing import Any, TypeVar
 from urllib.parse import quote
@@ -17,7 +18,7 @@ class FanfoldError(Exception):
     """A call has failed, or a job must stop.
 
     `code` is a code of the HTTP API, such as "denied" or "not_found", or one of these:
-    "uncertain" (the call may have had its effect), "tls", "closed", "shutdown" and "stuck".
+    "uncertain" (the call may have had its effect), "tls", "broker_too_old", "closed", "shutdown" and "stuck".
     `temporary` says whether waiting can cure it.
     """
 
@@ -32,7 +33,21 @@ class FanfoldError(Exception):
         return self.message
 
 
+def broker_too_old() -> FanfoldError:
+    """Brokers before 0.5 do not report their version.
+
+    They are recognised, without an extra request, by two responses that no later broker gives:
+    a job without "visibility_ms", and the refusal of a name that 0.5 introduced.
+    """
+    return FanfoldError("broker_too_old", "this broker is older than Fanfold 0.5 and must be upgraded")
+
+
+_UNKNOWN_BEFORE_05 = re.compile('(no parameter|unknown field) "(repeat|max_running_time)"')
+
+
 def error_of(problem: Json) -> FanfoldError:
+    if problem["code"] == "invalid" and _UNKNOWN_BEFORE_05.search(problem["detail"]):
+        return broker_too_old()
     uncertain = problem["code"] == "unavailable" and not problem.get("not_stored")
     return FanfoldError("uncertain" if uncertain else problem["code"], problem["detail"])
 

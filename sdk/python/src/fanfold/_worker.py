@@ -13,12 +13,23 @@ from . import _background
 from ._background import Mailbox, spawn
 from ._handlers import Call, Handlers
 from ._job import verdict_of
-from ._leases import LATER, NOT_STARTED, SHORTEST_VISIBILITY, Lease, Leases
+from ._leases import LATER, NOT_STARTED, Lease, Leases
 from ._log import log
 from ._options import Decode, Flag
 from ._signals import signalled
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, Duration, FanfoldError, Json, chunks, errors_of, queue_path, seconds, text_of
+from ._wire import (
+    MAX_BATCH,
+    Duration,
+    FanfoldError,
+    Json,
+    broker_too_old,
+    chunks,
+    errors_of,
+    queue_path,
+    seconds,
+    text_of,
+)
 
 TICK = 0.05
 POLL = 1  # a take is short, so that a shutdown can wait for it: hanging up could lose an answer that has jobs
@@ -190,6 +201,9 @@ class Worker:
             return None
         for lease, error in zip(acks, errors_of(answer.get("acks", [])), strict=True):
             self._leases.settled(lease, error, repeated=False)
+        if any("visibility_ms" not in taken for taken in answer["messages"]):
+            self._give_back(answer)  # otherwise each restart of the worker would count as an attempt
+            raise broker_too_old()
         leases = [Lease(taken, sent_at) for taken in answer["messages"]]
         self._leases.held.update(leases)
         return leases
@@ -204,7 +218,7 @@ class Worker:
     async def _start(self, leases: list[Lease]) -> None:
         # The answer may have waited in a buffer while this process stood still, and the jobs may be another's by now.
         now = monotonic()
-        stale = any(now - lease.confirmed_at > (lease.visibility or SHORTEST_VISIBILITY) for lease in leases)
+        stale = any(now - lease.confirmed_at > lease.visibility for lease in leases)
         if stale:
             await self._leases.extend(leases)
         for lease in leases:

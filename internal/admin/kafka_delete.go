@@ -18,9 +18,9 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// DeleteInSteps deletes a queue with Kafka's requests: its group, perhaps its topics, and its configs. The configs
+// deleteWithKafkaRequests deletes a queue in steps: its group, perhaps its topics, and its configs. The configs
 // go last, because they say that the queue exists. So a deletion that was interrupted can be repeated.
-func DeleteInSteps(ctx context.Context, c *Client, how queuewire.Delete) (*queuewire.Deleted, error) {
+func deleteWithKafkaRequests(ctx context.Context, c *Client, how queuewire.Delete) (*queuewire.Deleted, error) {
 	q, withTopics, d := how.Queue, how.Topics != queuewire.KeepTopics, &queuewire.Deleted{}
 	told, err := onlyQueueOfGroup(ctx, c, q, withTopics)
 	if err != nil {
@@ -37,7 +37,7 @@ func DeleteInSteps(ctx context.Context, c *Client, how queuewire.Delete) (*queue
 	if err != nil {
 		return nil, err
 	}
-	of := topicDeletion{Deletion: queuewire.Deletion{Topic: q.Topic, Group: q.Group, DeadTopic: configs[q.Group].OwnDeadTopic(), DeadLetterQueue: how.Topics == queuewire.DeleteUnread}}
+	of := topicDeletion{Deletion: queuewire.Deletion{Topic: q.Topic, Group: q.Group, DeadTopic: configs[q.Group].OwnDeadTopic()}}
 	topics, groups := of.Topics(), []string{q.Group}
 	if withTopics {
 		groups = append(groups, topics[1:]...) // the dead letters are a queue too

@@ -17,7 +17,7 @@ import (
 )
 
 // Kafka's requests know share groups, and no queues. The verbs of groups use them, and so do those of queues
-// if the brokers take no queuewire.Call.
+// if a queuewire.Call gets no answer: with Apache Kafka, or if the group's name has more than 255 bytes.
 
 // groupQueue is what a share group does on one topic, and what the user may do with the group.
 type groupQueue struct {
@@ -90,7 +90,7 @@ func look(ctx context.Context, c *Client, req *kmsg.DescribeShareGroupOffsetsReq
 			t := &g.Topics[j]
 			q := Queue{Topic: t.Topic, Group: g.GroupID}
 			told := groupQueue{queuewire.Described{Queue: q}, queuewire.GroupAccessOf(&g.UnknownTags)}
-			told.Paused, _ = queuewire.Paused(&g.UnknownTags) // if the broker does not tell, the configs do
+			told.Paused, _ = queuewire.Paused(&g.UnknownTags) // addConfigs also sets it
 			for k := range t.Partitions {
 				p, err := queuePartitionOf(&t.Partitions[k])
 				if err != nil {

@@ -7,19 +7,15 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-func TestGuessForBrokersThatCannotCount(t *testing.T) {
+func TestRisksOnKafka(t *testing.T) {
 	for _, c := range []struct {
 		config, before, after string
 		risky                 bool
 	}{
-		{setting.TTL, "0", "60000", true},
-		{setting.TTL, "60000", "120000", false},
-		{setting.TTL, "60000", "0", false},
-		{setting.MaxBytes, "4096", "2048", true},
-		{setting.DedupWindow, "0", "60000", true},
-		{setting.TTLHeaders, "false", "true", true},
-		{setting.Spare, "true", "false", true},
 		{setting.Deliveries, "5", "7", false},
+		{"remote.storage.enable", "true", "false", true},
+		{"retention.bytes", "4096", "2048", true},
+		{"retention.ms", "60000", "120000", false},
 		{"retention.ms", "-1", "1000", true},
 		{"log.retention.ms", "1000", "-1", false},
 		{"cleanup.policy", "delete", "compact", true},

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +33,7 @@ func (d *topicDeletion) checkUnused(ctx context.Context, c *Client) error {
 	return nil
 }
 
-// checkListed is checkUnused for brokers that do not check. They list all groups only to a user who may
+// checkListed is checkUnused for Apache Kafka, which does not check. It lists all groups only to a user who may
 // describe the cluster.
 func (d *topicDeletion) checkListed(ctx context.Context, c *Client) error {
 	if may, err := mayDescribeCluster(ctx, c); err != nil {
@@ -110,10 +109,6 @@ func (d *topicDeletion) send(ctx context.Context, c *Client, topics []kmsg.Delet
 	resp, err := c.change(ctx, req)
 	if err != nil {
 		return nil, c.Explain(ctx, "delete topics", err)
-	}
-	knows := func(resp kmsg.Response) bool { return len(resp.(*kmsg.DeleteTopicsResponse).Topics) > 0 }
-	if !knows(resp) {
-		resp = cmp.Or(c.askNewer(ctx, req, knows), resp)
 	}
 	return resp.(*kmsg.DeleteTopicsResponse).Topics, nil
 }

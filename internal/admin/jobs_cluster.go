@@ -19,10 +19,11 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// Cluster returns the cluster as package jobs needs it, through Kafka's requests and the calls that released brokers know.
-func (c *Client) Cluster() jobs.Cluster { return kafkaCluster{c} }
+// Cluster returns the cluster as package jobs needs it, for the work that runs in a client. It uses Kafka's protocol, with
+// Fanfold's calls and tagged fields where the broker has them, so it serves Fanfold brokers as well as Apache Kafka.
+func (c *Client) Cluster() jobs.Cluster { return remoteCluster{c} }
 
-type kafkaCluster struct{ c *Client }
+type remoteCluster struct{ c *Client }
 
 // withCause lets errors.Is see the code of an error of this package.
 func withCause(err error) error {
@@ -38,13 +39,13 @@ type causedError struct{ explained, cause error }
 func (e *causedError) Error() string   { return e.explained.Error() }
 func (e *causedError) Unwrap() []error { return []error{e.explained, e.cause} }
 
-func (k kafkaCluster) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *jobs.Facts, err error) {
+func (k remoteCluster) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *jobs.Facts, err error) {
 	f := &jobs.Facts{}
 	if q.Group != "" {
 		f.Described, err = k.describe(ctx, want.Describe(q))
 	}
 	if err == nil && want.Members && !f.NoTopic {
-		f.Coordinated, err = MembersOf(ctx, k.c, q.Group)
+		f.Coordinated, err = membersOf(ctx, k.c, q.Group)
 	}
 	if err == nil && want.Mark {
 		f.TakesDeadLetters, err = k.takesDeadLetters(ctx, q.Topic)
@@ -63,7 +64,7 @@ func (k kafkaCluster) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *jo
 }
 
 // describe asks with one call, or else with the requests for share groups.
-func (k kafkaCluster) describe(ctx context.Context, d queuewire.Describe) (told queuewire.Described, _ error) {
+func (k remoteCluster) describe(ctx context.Context, d queuewire.Describe) (told queuewire.Described, _ error) {
 	switch a, err := k.c.call(ctx, d.Queue, queuewire.Call{Describe: &d}); {
 	case err != nil:
 		return told, err
@@ -73,8 +74,8 @@ func (k kafkaCluster) describe(ctx context.Context, d queuewire.Describe) (told 
 	return queueOfGroup(ctx, k.c, d)
 }
 
-// MembersOf returns the state and the members of a group.
-func MembersOf(ctx context.Context, c *Client, group string) (queuewire.Group, error) {
+// membersOf returns the state and the members of a group.
+func membersOf(ctx context.Context, c *Client, group string) (queuewire.Group, error) {
 	groups, failed := findGroups(ctx, c, []string{group})
 	if g := groups[group]; g != nil {
 		return queuewire.Group{State: g.State, Members: g.Members}, nil
@@ -82,7 +83,7 @@ func MembersOf(ctx context.Context, c *Client, group string) (queuewire.Group, e
 	return queuewire.Group{}, failed[group]
 }
 
-func (k kafkaCluster) takesDeadLetters(ctx context.Context, topic string) (bool, error) {
+func (k remoteCluster) takesDeadLetters(ctx context.Context, topic string) (bool, error) {
 	described, err := k.c.Admin.DescribeTopicConfigs(ctx, topic)
 	if err == nil && len(described) == 1 {
 		err = described[0].Err
@@ -103,7 +104,7 @@ func logOf(t kadm.TopicDetail) *jobs.Log {
 	return log
 }
 
-func (k kafkaCluster) log(ctx context.Context, topic string, want jobs.Want) (*jobs.Log, error) {
+func (k remoteCluster) log(ctx context.Context, topic string, want jobs.Want) (*jobs.Log, error) {
 	t, err := LookUpTopic(ctx, k.c, topic)
 	if err != nil || !want.Offsets {
 		return logOf(t), err
@@ -138,7 +139,7 @@ func (k kafkaCluster) log(ctx context.Context, topic string, want jobs.Want) (*j
 	return log, nil
 }
 
-func (k kafkaCluster) Runs(ctx context.Context, q Queue, of queuewire.RunsOf) ([]queuewire.Run, error) {
+func (k remoteCluster) Runs(ctx context.Context, q Queue, of queuewire.RunsOf) ([]queuewire.Run, error) {
 	d, err := k.describe(ctx, queuewire.Describe{Queue: q, Details: queuewire.Details{Counts: true}, Runs: &of})
 	if err != nil {
 		return nil, withCause(err)
@@ -146,7 +147,7 @@ func (k kafkaCluster) Runs(ctx context.Context, q Queue, of queuewire.RunsOf) ([
 	return jobs.RunsIn(&d, of.Partition)
 }
 
-func (k kafkaCluster) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, error) {
+func (k remoteCluster) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, error) {
 	fetched, err := k.c.fetch(ctx, f)
 	if err != nil {
 		return fetched, &causedError{cmp.Or(Denied(err, "read topic "+f.Log.Topic), k.c.Explain(ctx, f.String(), err)), err}
@@ -154,8 +155,8 @@ func (k kafkaCluster) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, err
 	return fetched, nil
 }
 
-// Change does not ask brokers of other makers, because they would do something else.
-func (k kafkaCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, how jobs.How) ([]error, error) {
+// Change refuses Apache Kafka, which would ignore the tagged fields and move the start of the group.
+func (k remoteCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, how jobs.How) ([]error, error) {
 	if len(spans) == 0 {
 		return nil, withCause(k.mayChange(ctx, q))
 	}
@@ -191,7 +192,7 @@ func (k kafkaCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, ho
 }
 
 // mayChange returns an error if the user may not change the records of a queue.
-func (k kafkaCluster) mayChange(ctx context.Context, q Queue) error {
+func (k remoteCluster) mayChange(ctx context.Context, q Queue) error {
 	found, err := lookAtGroups(ctx, k.c, false, q.Group) // its answer has the rights to the group
 	if len(found[q].Partitions) == 0 {
 		return err
@@ -208,7 +209,7 @@ func (k kafkaCluster) mayChange(ctx context.Context, q Queue) error {
 }
 
 // Publish uses a producer whose batches take each of the records. They are no larger than that, because the topic may take no more.
-func (k kafkaCluster) Publish(ctx context.Context, to *jobs.Log, records []*kgo.Record) []error {
+func (k remoteCluster) Publish(ctx context.Context, to *jobs.Log, records []*kgo.Record) []error {
 	const usual, overhead = 1_000_012, 256 // of franz-go's batches; for the heads of a batch and a record
 	needed := usual
 	for _, r := range records {

@@ -13,8 +13,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// CreateInSteps is CreateQueue with Kafka's requests.
-func CreateInSteps(ctx context.Context, c *Client, spec queuewire.Spec) (*queuewire.Made, error) {
+// createWithKafkaRequests is CreateQueue for Apache Kafka, and for a group name over 255 bytes.
+func createWithKafkaRequests(ctx context.Context, c *Client, spec queuewire.Spec) (*queuewire.Made, error) {
 	made, err := queuemake.InSteps(ctx, explaining{c}, spec)
 	if err != nil {
 		return nil, explainMaking(spec.Queue, err)

@@ -95,6 +95,8 @@ type soak struct {
 	logins   *soakLogins // nil: the cluster is not secured
 	progress progress
 	samples  [][]sample // of each node
+
+	oldCommandLine string // in an upgrade, it runs the commands that today's refuses because the brokers are too old
 }
 
 // soakPorts are the addresses of a node, besides those for Kafka's clients and for other nodes.

@@ -12,6 +12,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -150,8 +151,14 @@ func (s *soak) commandWithin(limit time.Duration, user string, args ...string) e
 		args = append(args, "--login", user, "--password-file", l.passwordFile, "--tls-ca", l.authority)
 	}
 	var out, stderr bytes.Buffer
-	if run(ctx, args, strings.NewReader(""), &out, &stderr) != exitOK {
+	if run(ctx, args, strings.NewReader(""), &out, &stderr) == exitOK {
+		return nil
+	}
+	if !strings.Contains(stderr.String(), mustUpgrade) {
 		return errors.New(out.String() + stderr.String())
+	}
+	if text, err := exec.CommandContext(ctx, s.oldCommandLine, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, text)
 	}
 	return nil
 }

@@ -165,6 +165,7 @@ func (r *restingQueues) create(node, other int, protocols ...queueProtocol) {
 
 // beginResting needs a cluster of the release, which has that feature level.
 func (s *soak) beginResting(release string, level int) *restingQueues {
+	s.oldCommandLine = release
 	r := &restingQueues{soakQueues: &soakQueues{soak: s}, release: release}
 	r.create(1, 2, overKafka, overHTTP, overSQS, overAMQP)
 	for _, topic := range []string{"shared-1", "shared-2"} {

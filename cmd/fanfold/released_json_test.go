@@ -49,6 +49,7 @@ var jsonOutputs = map[string]any{
 	"cluster recover --metadata":  recoveredMetadata{},
 	"cluster replace":             admin.Replacement{},
 	"cluster restore":             node.Copy{},
+	"cluster finalize":            admin.Finalization{},
 	"cluster resume":              resumeResult{},
 	"cluster status":              admin.Status{},
 	"config alter":                []admin.BrokerChange{},

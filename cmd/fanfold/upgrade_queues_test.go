@@ -23,7 +23,14 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// upgradeWithQueues upgrades a cluster from a release that has the given feature level. The last release is
+// upgrade is one way from a release to today's program.
+type upgrade struct {
+	release string // its commit
+	level   int    // its feature level
+	held    bool   // the operator first tries the upgrade with a hold and goes back, and finalizes in the end
+}
+
+// upgradeWithQueues upgrades a cluster from a release. The last release is
 // upgraded node by node, and older ones by a full restart. A rolling restart follows, in which the nodes load
 // what both versions have stored. Nothing may be lost, and nothing may be done twice.
 //
@@ -35,8 +42,9 @@ import (
 //
 // If the release has tiered storage, schedules also publish one job for each tick, a queue pushes, a tiered
 // topic grows, and today's program restores a backup that the release has made.
-func upgradeWithQueues(t *testing.T, release string, level int) {
+func upgradeWithQueues(t *testing.T, u upgrade) {
 	takeTurn(t)
+	release, level := u.release, u.level
 	seed := longtest.Seed(t)
 	f := newFleet(t, 3, "--set", "share.coordinator.state.topic.num.partitions=3", "--set", "transaction.state.log.num.partitions=3",
 		"--set", "group.share.session.timeout.ms=10000", "--set", "group.share.heartbeat.interval.ms=1000")
@@ -92,6 +100,9 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 	if level10 != nil {
 		level10.backUp(resting.released)
 	}
+	if u.held {
+		level10.tryAndGoBack(awaitProgress)
+	}
 	if release == proctest.LastRelease {
 		f.roll(l, func(s *server) { s.via = nil }, func(s *server) {
 			awaitProgress("after a node's upgrade")
@@ -101,12 +112,17 @@ func upgradeWithQueues(t *testing.T, release string, level int) {
 		f.upgradeByFullRestart(l)
 		awaitProgress("after the full restart")
 	}
+	if u.held {
+		level10.finalize()
+	}
 	f.awaitFeatureLevel(metrics, node.FeatureLevel)
 	if resting != nil {
 		resting.checkEntries()
 		resting.checkConsumer()
 	}
-	f.roll(l, func(*server) {}, func(*server) { awaitProgress("after a node's restart") })
+	if !u.held { // a held upgrade has restarted each node three times already
+		f.roll(l, func(*server) {}, func(*server) { awaitProgress("after a node's restart") })
+	}
 
 	l.end()
 	l.awaitNoJobs()

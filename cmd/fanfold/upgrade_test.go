@@ -35,7 +35,7 @@ const (
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds the last release")
-	upgradeWithQueues(t, proctest.LastRelease, proctest.LastReleaseLevel)
+	upgradeWithQueues(t, upgrade{release: proctest.LastRelease, level: proctest.LastReleaseLevel})
 }
 
 // TestUpgradeByFullRestart upgrades clusters that are older than the last release in the only supported way:
@@ -44,16 +44,16 @@ func TestUpgradeByFullRestart(t *testing.T) {
 	t.Parallel()
 	t.Run("0.4", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")
-		upgradeWithQueues(t, tieringRelease, tieringReleaseLevel)
+		upgradeWithQueues(t, upgrade{release: tieringRelease, level: tieringReleaseLevel})
 	})
 	t.Run("0.3", func(t *testing.T) {
 		// This is the newest release whose queues have to be migrated to metadata entries.
 		longtest.FromCI(t, "it builds an old release")
-		upgradeWithQueues(t, proctest.GatewaysRelease, gatewaysReleaseLevel)
+		upgradeWithQueues(t, upgrade{release: proctest.GatewaysRelease, level: gatewaysReleaseLevel})
 	})
 	t.Run("0.2", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")
-		upgradeWithQueues(t, queuesRelease, queuesReleaseLevel)
+		upgradeWithQueues(t, upgrade{release: queuesRelease, level: queuesReleaseLevel})
 	})
 	t.Run("0.1", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")

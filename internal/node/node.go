@@ -380,49 +380,6 @@ func (n *Node) registration() (*cluster.RegisterNode, error) {
 	}}, nil
 }
 
-const (
-	ShareGroupsLevel   = 2
-	ClientMetricsLevel = 2
-	TransactionsLevel  = 2
-	ACLsLevel          = 3
-	UsersLevel         = 3
-	QuotasLevel        = 3
-
-	// QueueTransactionsLevel begins acknowledgements of share groups in transactions.
-	QueueTransactionsLevel = 4
-	// QueueStateLevel begins the stored forms and the calls between nodes that docs/operation/upgrades.md
-	// lists for level 5.
-	QueueStateLevel = 5
-	// CheckedOffsetsLevel stores committed offsets with the leader epoch of their partition, and
-	// checks them after a restore or a recovery.
-	CheckedOffsetsLevel = 5
-	// CheckedAbortsLevel has the coordinators asked before a client's marker is written.
-	CheckedAbortsLevel = 5
-	// QueueRightsLevel has the cluster's config group.share.purge.requires.delete.
-	QueueRightsLevel = 5
-
-	// GatewaysLevel begins the key for receipts, and the calls between nodes that serve gateways.
-	GatewaysLevel = 6
-	// QueueRulesLevel has the configs of groups for priorities, fairness, limits, expiry and duplicates.
-	QueueRulesLevel = 6
-
-	// DefinitionsLevel begins definitions in the metadata, and with them SQS, SNS and AMQP.
-	DefinitionsLevel = 7
-
-	// QueueEntriesLevel begins the entries of queues in the metadata.
-	QueueEntriesLevel = cluster.QueueEntriesLevel
-
-	// BackupsLevel begins the calls between nodes that take the cut of a backup.
-	BackupsLevel = 9
-	// PushLevel begins queues that post their jobs.
-	PushLevel = 9
-	// TieringLevel begins tiered storage.
-	TieringLevel = 10
-
-	// RunningJobsLevel begins snoozing, the longest running time, and the cancelling of running jobs.
-	RunningJobsLevel = cluster.RunningJobsLevel
-)
-
 // newClusterID returns 16 random bytes in the form that Kafka uses.
 func newClusterID() string {
 	var b [16]byte

@@ -108,6 +108,7 @@ var commandRows = []row{
 		command("queue create @ --max-length 0 --overflow drop-oldest", "removes 1 job"), dead(1),
 		command("queue rewind @ --to beginning --dry-run", "would remove 1 job"),
 	}},
+	{"cluster finalize (unreleased)", "alter cluster", nil, steps{command("cluster finalize", "nothing to finalize")}},
 	{"cluster resume (dry run) (newer)", "alter cluster", nil, steps{command("cluster resume --dry-run", "holds nothing back")}},
 	{"queue resume (push) (newer)", toPause, all(topicWithJob, endpoint, command("queue create @ --no-dead-letters --push {endpoint} --push-grace 2h")), steps{
 		command("queue resume @", "posted now"),

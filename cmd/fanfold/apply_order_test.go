@@ -24,6 +24,21 @@ bindings: [{source: dead, exchange: onward}, {source: onward, queue: parked}]
 	want(t, after, "amqp queue orders")
 }
 
+// A policy's route pulls a second queue on the topic to the front. The AMQP queue must still create that topic.
+func TestApplyLetsAnAMQPQueueCreateItsEscapedTopic(t *testing.T) {
+	t.Parallel()
+	startExportNode(t, nil)
+	before, _, _ := strings.Cut(succeed(t, `
+vhosts: [{name: prod}]
+policies: [{name: all, pattern: ^other$, definition: {dead-letter-exchange: dead}}]
+exchanges: [{name: dead}]
+amqp_queues: [{name: emails, vhost: prod}]
+queues: [{name: v.prod--.emails, group: team}]
+bindings: [{source: dead, queue: v.prod--.emails~team}]
+`, "apply", "-f", "-"), "queue v.prod--.emails (group team)")
+	want(t, before, "amqp queue emails in prod")
+}
+
 func TestApplyKeepsADefaultThatItsPolicyWouldReplace(t *testing.T) {
 	t.Parallel()
 	startExportNode(t, nil)

@@ -168,7 +168,6 @@ func (e amqpEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (de
 }
 
 func (e amqpEntry) object(ctx context.Context, list string, o rabbitdefs.Object) (declared.Outcome, error) {
-	o.Policy = o.Implied
 	return e.send(ctx, http.MethodPut, o, list, o.VirtualHost, o.Name)
 }
 

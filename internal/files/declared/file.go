@@ -161,8 +161,6 @@ type Object struct {
 	AutoDelete  bool      `json:"auto_delete,omitempty" doc:"Delete it when it is no longer used."`
 	Arguments   Arguments `json:"arguments,omitempty" doc:"The arguments, as programs declare them."`
 	Implied     Arguments `json:"policy_arguments,omitempty" doc:"Further arguments that programs need not repeat. They cannot change later."`
-	// OfPolicies takes the place of Implied in a cluster that cannot store policies.
-	OfPolicies Arguments `json:"-"`
 	Mark
 }
 

@@ -31,7 +31,7 @@ func inOrder(entries []Entry) (sorted []Entry) {
 			}
 			routes = nil
 		case *Queue: // a gateway's queue owns its topic only if it creates it
-			for _, giver := range givers[topicRef(t.Name)] {
+			for _, giver := range slices.Concat(givers[topicRef(t.Name)], escapedGivers(entries, t.Name)) {
 				switch entries[giver].Thing.(type) {
 				case *AMQPQueue, *SQSQueue:
 					visit(giver)
@@ -58,6 +58,20 @@ func inOrder(entries []Entry) (sorted []Entry) {
 		}
 	}
 	return sorted
+}
+
+// escapedGivers returns the AMQP queues that may create a topic with an escaped name, such as v.prod--.emails. Only the
+// broker maps their names to topics, so that is all of them.
+func escapedGivers(entries []Entry, topic string) (places []int) {
+	if !strings.HasPrefix(topic, "v.") || !strings.Contains(topic, "--.") {
+		return nil
+	}
+	for i, e := range entries {
+		if _, ok := e.Thing.(*AMQPQueue); ok {
+			places = append(places, i)
+		}
+	}
+	return places
 }
 
 // routesOfPolicies returns the places of the entries by which messages go where policies send them. A policy that

@@ -80,7 +80,7 @@ func unlessDefault(virtualHost string) string {
 func objectOf(from rabbitdefs.Object) Object {
 	o := Object{
 		Name: from.Name, VirtualHost: unlessDefault(from.VirtualHost), AutoDelete: from.AutoDelete,
-		Arguments: from.Arguments, Implied: from.Implied, OfPolicies: from.Policy,
+		Arguments: from.Arguments, Implied: from.Implied,
 	}
 	if !from.Durable {
 		o.Durable = new(false)
@@ -92,7 +92,7 @@ func objectOf(from rabbitdefs.Object) Object {
 func (o *Object) OfRabbitMQ() rabbitdefs.Object {
 	return rabbitdefs.Object{
 		VirtualHost: cmp.Or(o.VirtualHost, "/"), Name: o.Name, Durable: o.Durable == nil || *o.Durable, AutoDelete: o.AutoDelete,
-		Arguments: o.Arguments, Policy: o.OfPolicies, Implied: o.Implied,
+		Arguments: o.Arguments, Policy: o.Implied, Implied: o.Implied,
 	}
 }
 

@@ -157,6 +157,7 @@ class ClientTest(unittest.TestCase):
     def test_a_worker_reports_a_broker_before_0_5_and_gives_its_jobs_back_unstarted(self):
         taken = jobs(0, "a")
         del taken["messages"][0]["visibility_ms"]
+        del taken["messages"][0]["job"]
         started = []
         with self.assertRaisesRegex(FanfoldError, "older than Fanfold 0.5 and must be upgraded") as raised:
             self.fake(lambda call: taken if call["action"] == "take" else OK).subscribe("q", started.append)
@@ -171,8 +172,21 @@ class ClientTest(unittest.TestCase):
             queue.publish("q", 1, id="a")
         self.assertEqual(raised.exception.code, "uncertain")
 
+    def test_a_publisher_reports_a_broker_before_0_5_that_names_no_job(self):
+        queue = self.fake(lambda _: {"results": [{"partition": 0, "offset": 0}]})
+        with self.assertRaisesRegex(FanfoldError, "may be stored, but .* must be upgraded") as raised:
+            queue.publish("q", 1)
+        self.assertEqual(raised.exception.code, "uncertain")
+
+    def test_a_cluster_below_the_feature_level_of_0_5_is_too_old(self):
+        refusal = problem(503, "unavailable", detail="this needs feature level 11, and the cluster has 10")
+        with self.assertRaises(FanfoldError) as raised:
+            self.fake(lambda _: refusal).subscribe("q", print)
+        self.assertEqual(raised.exception.code, "broker_too_old")
+
     def test_other_refusals_do_not_make_a_broker_too_old(self):
-        for answer in (problem(403, "denied"), problem(404, "not_found"), problem(400, "invalid"), {"status": 404}):
+        unknown_option = problem(400, "invalid", detail='unknown field "repeat"')
+        for answer in (problem(403, "denied"), problem(404, "not_found"), unknown_option, {"status": 404}):
             with self.assertRaises(FanfoldError) as raised:
                 self.fake(lambda _, answer=answer: answer).subscribe("q", print)
             self.assertEqual(raised.exception.code, answer.get("code", "invalid"))

@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { FanfoldError, refuseUnknown } from "./errors.js";
 import { backoff, setPatientTimeout } from "./timers.js";
 import type { Transport } from "./transport.js";
-import { MAX_BATCH, duration, encodeName, errorOf, type Result, type Value } from "./wire.js";
+import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, type Result, type Value } from "./wire.js";
 
 export interface PublishOptions {
   /** Chooses the partition. A queue may also keep order, or have limits, by key. */
@@ -106,7 +106,7 @@ interface Pending extends Encoded {
 }
 
 interface Stored extends Result {
-  job: string;
+  job?: string; // see brokerTooOld
   duplicate?: boolean;
   warning?: string;
 }
@@ -216,6 +216,7 @@ export class Outbox {
     const duplicate = result.duplicate && message.doubt ? undefined : Boolean(result.duplicate);
     if (result.warning) this.transport.warnSeldom(`publish to ${this.topic}: ${result.warning}`);
     if (result.error) this.#failed(message, errorOf(result.error));
+    else if (result.job === undefined) this.#finish(message, new FanfoldError("uncertain", `publish to ${this.topic}: the job may be stored, but ${brokerTooOld().message}`));
     else this.#finish(message, { name: result.job, duplicate });
   }
 

@@ -250,7 +250,7 @@ export class Transport {
       return body;
     }
     if (body?.code && body.detail) throw status === 401 ? this.#refusedLogin(errorOf(body)) : errorOf(body);
-    const message = `${node.url.origin} answers ${status}, and not as Fanfold does: ${text.slice(0, 200).trim()}`;
+    const message = `${node.url.origin} answers ${status}, and not as Fanfold 0.5 or later does: ${text.slice(0, 200).trim()}`;
     if (status === 413) throw new FanfoldError("too_large", message);
     if (status === 429) throw new FanfoldError("throttled", message);
     if (status >= 500) throw new FanfoldError("uncertain", message);

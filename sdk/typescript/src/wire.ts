@@ -34,17 +34,18 @@ export interface Taken extends Value {
 }
 
 /**
- * Brokers before 0.5 do not report their version. They are recognised, without an extra request, by two responses
- * that no later broker gives: a job without `visibility_ms`, and the refusal of a name that 0.5 introduced.
+ * Brokers before 0.5 do not report their version. They are recognised, without an extra request, by responses
+ * that no later broker gives: a job without its name or `visibility_ms`, and the refusal of a name that 0.5 introduced.
  */
 export function brokerTooOld(): FanfoldError {
   return new FanfoldError("broker_too_old", "this broker is older than Fanfold 0.5 and must be upgraded");
 }
 
-const UNKNOWN_BEFORE_05 = /(no parameter|unknown field) "(repeat|max_running_time)"/;
+/** The last alternative is for nodes of 0.5 whose cluster still has the feature level of an older release. */
+const REFUSED_BEFORE_05 = /no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),/;
 
 export function errorOf(problem: Problem): FanfoldError {
-  if (problem.code === "invalid" && UNKNOWN_BEFORE_05.test(problem.detail)) return brokerTooOld();
+  if (["invalid", "unavailable"].includes(problem.code) && REFUSED_BEFORE_05.test(problem.detail)) return brokerTooOld();
   const uncertain = problem.code === "unavailable" && !problem.not_stored;
   return new FanfoldError(uncertain ? "uncertain" : problem.code, problem.detail);
 }

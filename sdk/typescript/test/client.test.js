@@ -134,8 +134,18 @@ test("a publisher reports a broker before 0.5 that refuses a repeat", limit, asy
   await assert.rejects(queue.publish("q", 1, { id: "a" }), { code: "uncertain", message: /must be upgraded/ });
 });
 
+test("a publisher reports a broker before 0.5 that names no job", limit, async (t) => {
+  const { queue } = await fake(t, () => ({ results: [{ partition: 0, offset: 0 }] }));
+  await assert.rejects(queue.publish("q", 1), { code: "uncertain", message: /may be stored, but .* must be upgraded/ });
+});
+
+test("a cluster below the feature level of 0.5 is too old", limit, async (t) => {
+  const { queue } = await fake(t, () => problem(503, "unavailable", { detail: "this needs feature level 11, and the cluster has 10" }));
+  await assert.rejects(queue.subscribe("q", () => {}), { code: "broker_too_old" });
+});
+
 test("other refusals do not make a broker too old", limit, async (t) => {
-  const answers = [problem(403, "denied"), problem(404, "not_found"), problem(400, "invalid"), { status: 404 }];
+  const answers = [problem(403, "denied"), problem(404, "not_found"), problem(400, "invalid", { detail: 'unknown field "repeat"' }), { status: 404 }];
   const codes = await Promise.all(answers.map(async (answer) => {
     const { queue } = await fake(t, () => answer);
     return queue.subscribe("q", () => {}).catch((error) => error.code);

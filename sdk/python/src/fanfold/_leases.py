@@ -69,7 +69,7 @@ class Lease:
 
     def __init__(self, taken: Json, sent_at: float) -> None:
         self.taken = taken
-        self.name: str = taken["job"]
+        self.name: str = taken.get("job", "")  # see broker_too_old
         self.last_attempt: bool = taken.get("last_attempt", False)
         self.visibility: float = taken.get("visibility_ms", USUAL_VISIBILITY_MS) / 1000
         self.interval = min(self.visibility / 3, EXTEND_WITHIN)

@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from ._background import spawn
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, Duration, FanfoldError, Json, duration, error_of, not_negative
+from ._wire import MAX_BATCH, Duration, FanfoldError, Json, broker_too_old, duration, error_of, not_negative
 
 MAX_CHARACTERS = 1_000_000  # of a request with several messages
 SLOW = 1.0  # after this time a request no longer holds up the messages with other keys
@@ -202,6 +202,9 @@ class Outbox:
             self._transport.warn_seldom(f"publish to {self._topic}: {result['warning']}")
         if "error" in result:
             self._failed(message, error_of(result["error"]))
+        elif "job" not in result:
+            text = f"publish to {self._topic}: the job may be stored, but {broker_too_old()}"
+            self._finish(message, FanfoldError("uncertain", text))
         else:
             duplicate = result.get("duplicate", False)
             self._finish(message, Published(result["job"], None if duplicate and message.doubt else duplicate))

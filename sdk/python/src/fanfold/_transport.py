@@ -77,7 +77,7 @@ def _parse(url: str, status: int, text: bytes) -> Json:
             return body
         if "code" in body and "detail" in body:
             raise error_of(body)
-    message = f"{url} answers {status}, and not as Fanfold does: {text[:200]!r}"
+    message = f"{url} answers {status}, and not as Fanfold 0.5 or later does: {text[:200]!r}"
     code = "uncertain" if status >= 500 else {413: "too_large", 429: "throttled"}.get(status)
     raise FanfoldError(code, message) if code else _ForeignAnswer(status, message)
 

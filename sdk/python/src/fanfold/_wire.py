@@ -36,17 +36,20 @@ class FanfoldError(Exception):
 def broker_too_old() -> FanfoldError:
     """Brokers before 0.5 do not report their version.
 
-    They are recognised, without an extra request, by two responses that no later broker gives:
-    a job without "visibility_ms", and the refusal of a name that 0.5 introduced.
+    They are recognised, without an extra request, by responses that no later broker gives:
+    a job without its name or "visibility_ms", and the refusal of a name that 0.5 introduced.
     """
     return FanfoldError("broker_too_old", "this broker is older than Fanfold 0.5 and must be upgraded")
 
 
-_UNKNOWN_BEFORE_05 = re.compile('(no parameter|unknown field) "(repeat|max_running_time)"')
+# The last alternative is for nodes of 0.5 whose cluster still has the feature level of an older release.
+_REFUSED_BEFORE_05 = re.compile(
+    r'no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),'
+)
 
 
 def error_of(problem: Json) -> FanfoldError:
-    if problem["code"] == "invalid" and _UNKNOWN_BEFORE_05.search(problem["detail"]):
+    if problem["code"] in ("invalid", "unavailable") and _REFUSED_BEFORE_05.search(problem["detail"]):
         return broker_too_old()
     uncertain = problem["code"] == "unavailable" and not problem.get("not_stored")
     return FanfoldError("uncertain" if uncertain else problem["code"], problem["detail"])

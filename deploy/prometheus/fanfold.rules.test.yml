@@ -39,6 +39,16 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 4m, exp_samples: []}
       - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 50m, exp_samples: [{labels: '{}', value: 2}]}
 
+  - name: an upgrade is not finalized
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_cluster_finalization_pending{job="fanfold", instance="a"}', values: "1x10200"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6d, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 7d1h
+        exp_samples: [{labels: '{alertname="FanfoldUpgradeNotFinalized"}', value: 1}]
+
   - name: everything goes wrong
     interval: 1m
     input_series:

@@ -157,6 +157,14 @@ groups:
           summary: "Work has stopped, because its owner was deleted or lacks a right ({{ $labels.kind }}: {{ $value }})"
           description: "The nodes' logs name it. fanfold queue describe and fanfold schedule describe say how to take it over."
 
+      - alert: FanfoldUpgradeNotFinalized
+        expr: max by (job, namespace) (fanfold_cluster_finalization_pending{job="fanfold"}) > 0
+        for: 7d
+        labels: {severity: ticket}
+        annotations:
+          summary: "The feature level has been held for a week since the upgrade"
+          description: "The new release's features stay off until you run fanfold cluster finalize."
+
       - alert: FanfoldMirrorBehind
         expr: max by (job, namespace, topic) (fanfold_mirror_behind_seconds{job="fanfold"}) > 300
         for: 5m

@@ -24,6 +24,8 @@ func TestOnKubernetes(t *testing.T) {
 	t.Run("updates", p.testUpdates)
 	t.Run("gateway", p.testNewGateway)
 	t.Run("scaling", p.testScaling)
+	t.Run("full-restart", p.testFullRestart)
+	t.Run("going-back", p.testGoingBack)
 }
 
 // One node without logins becomes three.

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -29,6 +30,7 @@ type plane struct {
 	port, token string
 	authority   []byte
 	client      *http.Client
+	programs    sync.Map // the programs of earlier releases, by image tag
 }
 
 const kubeconfig = `

@@ -33,7 +33,16 @@ func (k *kubelet) newSandbox(pod *corev1.Pod) (*sandbox, error) {
 	if err := s.write("/etc", files{"nsswitch.conf": []byte("hosts: files\n")}); err != nil {
 		return nil, err
 	}
-	return s, os.Link(*binary, s.root+"/fanfold")
+	return s, os.Link(k.program(pod.Spec.Containers[0].Image), s.root+"/fanfold")
+}
+
+// program returns the program in an image. It is the one under test, unless the tag is that of an earlier release.
+func (p *plane) program(image string) string {
+	_, tag, _ := strings.Cut(image, ":")
+	if path, ok := p.programs.Load(tag); ok {
+		return fmt.Sprint(path)
+	}
+	return *binary
 }
 
 // ordinal returns the number of a node's pod, or -1.

@@ -134,11 +134,12 @@ step_test() {
   install_servers
   if [ -z "$long" ]; then
     go_test ci ./...
-    return
+  else
+    go_test quick ./...
+    go_test long -p 1 ./...
   fi
-  go_test quick ./...
-  go_test long -p 1 ./...
-  go_test long -tags synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest
+  # Parts of package client take part in these simulations only with franz-go's tag synctests.
+  go_test "$(by_form quick long)" -tags synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest
 }
 
 # process_tests PACKAGE prints a pattern for the tests in the package's files with the tag processes.

@@ -87,13 +87,13 @@ func featureError(levels map[string]int16, asked *kmsg.UpdateFeaturesRequestFeat
 	case asked.MaxVersionLevel < 0:
 		return refuse("A feature version cannot be less than 0.")
 	case !known:
-		return refuse("The cluster does not have this feature. What a newer release brings comes by itself, once every node runs it.")
+		return refuse("The cluster does not have this feature. To finish a held upgrade of Fanfold, run: fanfold cluster finalize")
 	case asked.MaxVersionLevel == level:
 		return nil
 	case asked.MaxVersionLevel > level && !upgrade:
 		return refuse("Can't downgrade to a newer version.")
 	case asked.MaxVersionLevel > level:
-		return refuse("Its level is %d, the highest that the cluster supports. It goes up by itself, once every node runs a release that knows more.", level)
+		return refuse("Its level is %d, the highest that the cluster supports.", level)
 	}
 	return refuse("Its level is %d, and never goes down.", level)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -20,8 +19,14 @@ func (s *Server) AnswerQueueCalls(_ queue.Internal, h queue.CallHandler) { s.que
 // HoldClients lets connections wait until a channel is closed. Call it before Serve. Other programs cannot call it.
 func (s *Server) HoldClients(_ queue.Internal, until <-chan struct{}) { s.admitted = until }
 
-// Listeners returns the listeners for clients, which only the caller uses before Serve. Other programs cannot call it.
-func (s *Server) Listeners(queue.Internal) []net.Listener { return slices.Clone(s.listeners) }
+// Listeners returns the listeners for clients, so that the caller can replace them before Serve. Other programs cannot call it.
+func (s *Server) Listeners(queue.Internal) []*net.Listener {
+	all := make([]*net.Listener, len(s.listeners))
+	for i := range all {
+		all[i] = &s.listeners[i]
+	}
+	return all
+}
 
 // describeClusterOrCall answers DescribeCluster, and the call about queues that it may carry. The handler checks
 // the rights and writes the audit log, as it does for gateways.

@@ -61,7 +61,7 @@ func (j Jobs) Redrive(ctx context.Context, queue string, o RedriveOptions) (coun
 }
 
 var errNoRedrive = taggedError{
-	errors.New("the library can redrive only with a Fanfold broker, and a group name of at most 255 bytes; try `fanfold queue redrive`"), errors.ErrUnsupported,
+	errors.New("the library can redrive only with Fanfold 0.5 or later, and a group name of at most 255 bytes; try `fanfold queue redrive`"), errors.ErrUnsupported,
 }
 
 // changeJobs is a steps.Stepper. It asks one broker after the other, because some may be down.

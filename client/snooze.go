@@ -37,7 +37,7 @@ func (p *partition) releaseInstead(a answer, err error) bool {
 	if a.kind != snooze || !errors.Is(err, kerr.InvalidRequest) {
 		return false
 	}
-	p.member.log.Warn(noSnooze+" (a Fanfold broker is required)", "queue", p.member.queue, "group", p.member.group,
+	p.member.log.Warn(noSnooze+" (Fanfold 0.5 or later is required)", "queue", p.member.queue, "group", p.member.group,
 		"partition", p.number, "offset", a.first, "count", a.hi-a.lo)
 	a.kind, a.reason = release, noSnooze
 	for i := a.lo; i < a.hi; i++ {

@@ -51,7 +51,6 @@ func (i *Image) ACLRules() iter.Seq[acl.Rule] { return i.acls.all() }
 func (i *Image) NumACLs() int { return tree.Len(i.acls.rules) }
 
 // CreateACLs adds rules about who may do what. Those that exist already stay as they are.
-// It is proposed from feature level 3 on: older nodes do not know it.
 type CreateACLs struct{ Rules []acl.Rule }
 
 // DeleteACLs removes exactly these rules. Those that do not exist are skipped. It needs the

@@ -134,8 +134,7 @@ type AlterGroupConfigs struct {
 
 // AlterClientMetrics changes a subscription to metrics of clients (KIP-714). The subscription
 // is created by its first config, and removed with its last one. [NewAlterClientMetrics] makes
-// the command from a client's request. It is proposed from feature level 2 on: older nodes do
-// not know it.
+// the command from a client's request.
 type AlterClientMetrics struct {
 	Subscription string
 	Replace      bool

@@ -130,8 +130,7 @@ func (i *Image) DefinitionsChangedSince(earlier *Image) iter.Seq[string] {
 	}
 }
 
-// Define writes and removes definitions, in the order of its changes: all of them, or none. It is
-// proposed from feature level 7 on: older nodes do not know it.
+// Define writes and removes definitions, in the order of its changes: all of them, or none.
 //
 // It is refused with INVALID_UPDATE_VERSION if a version is not as expected, with RESOURCE_NOT_FOUND
 // if an owner does not exist, and with POLICY_VIOLATION if a user would get above its share.

@@ -14,8 +14,6 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// The commands of this file are proposed from QueueEntriesLevel on: older nodes do not know them.
-
 // maxQueues is how many queues a cluster may have, with those that hold dead letters.
 const maxQueues = 200_000
 

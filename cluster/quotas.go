@@ -22,8 +22,7 @@ const (
 // Quotas returns the quotas of all entities. It must not be changed.
 func (i *Image) Quotas() quota.Set { return i.quotas }
 
-// AlterQuotas sets or removes quotas. It is proposed from feature level 3 on: older nodes do
-// not know it.
+// AlterQuotas sets or removes quotas.
 type AlterQuotas struct{ Changes []QuotaChange }
 
 // QuotaChange sets a quota of an entity, or removes it with the value 0.

@@ -7,8 +7,7 @@ import (
 )
 
 // SetReceiptKey gives the cluster the secret with which its nodes authenticate the receipts of
-// jobs. It changes nothing if the cluster has one. It is proposed from feature level 6 on: older
-// nodes do not know it.
+// jobs. It changes nothing if the cluster has one.
 type SetReceiptKey struct{ Key string }
 
 // ReceiptKey returns the secret of [SetReceiptKey], or an empty string. It must not be shown or

@@ -21,8 +21,7 @@ const (
 )
 
 // AlterUsers changes with which passwords users log in. Each item is taken or refused by
-// itself: see [Result].Items. It is proposed from feature level 3 on: older nodes do not know
-// it.
+// itself: see [Result].Items.
 type AlterUsers struct {
 	Items []UserChange
 	// Secret is kept if the cluster has none yet: see [Image.Decoy].

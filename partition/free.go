@@ -108,7 +108,7 @@ func (p *Partition) FreeableSegments() []log.SegmentInfo {
 }
 
 // FreeSegments deletes the records of some of the FreeableSegments, if this replica still leads in that
-// epoch. All nodes of the cluster must have feature level 8. done gets the result, from any goroutine, and
+// epoch. done gets the result, from any goroutine, and
 // must not block. After an error the records may still go. Do not call it again before done was called.
 func (p *Partition) FreeSegments(epoch int32, segments []log.SegmentInfo, done func(error)) {
 	if err := p.proposeFree(epoch, segments, &pendingStart{done: func(_ int64, err error) { done(err) }}); err != nil {

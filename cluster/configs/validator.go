@@ -281,7 +281,7 @@ func clip(s string) string {
 }
 
 // nodeIDs allows a list of node ids.
-var nodeIDs = Validator{Text: "a list of node ids", Check: func(v any) error {
+var nodeIDs = Validator{Text: "each a node id", Check: func(v any) error {
 	for _, item := range v.([]string) {
 		if id, err := strconv.ParseInt(item, 10, 32); err != nil || id < 0 {
 			return fmt.Errorf("%s is not a node id", clip(item))

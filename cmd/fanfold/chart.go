@@ -14,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/kube"
+	"github.com/fanfold/fanfold/internal/node"
 )
 
 // newChart has the hooks of the Helm chart. They are in the program because its image has no shell.
@@ -66,7 +67,11 @@ the directory with the token of the pod's service account.`,
 	return cmd
 }
 
-const repairAdvice = "if this upgrade is the repair, add: --set upgrade.checkCluster=false"
+const repairAdvice = "if this upgrade is the repair, add: --set upgrade.checkCluster=false (to helm rollback: --no-hooks)"
+
+// errNoRollingUpgrade stops an update before its first pod waits for the others, which Kubernetes would never restart.
+var errNoRollingUpgrade = errors.New("a rolling upgrade from a release before 0.5 is not possible, so no pod was touched; " +
+	"repeat the Helm command with --no-hooks, annotate all pods with fanfold/force-stop=true, and delete them together; see docs/operation/kubernetes.md")
 
 func newChartPreUpgrade(a *app) *cobra.Command {
 	var nodes int32
@@ -74,8 +79,9 @@ func newChartPreUpgrade(a *app) *cobra.Command {
 	cmd := markClient(&cobra.Command{
 		Use:   "pre-upgrade",
 		Short: "Refuse an upgrade that would stop a node which is needed",
-		Long: `Fails if the cluster is not well, or if a node would lose its pod. If the name
-in --brokers is not in DNS, there are no pods yet, and nothing is checked.`,
+		Long: `Fails if the cluster is not well, if it is too old for a rolling upgrade, or if a
+node would lose its pod. If the name in --brokers is not in DNS, there are no
+pods yet, and nothing is checked.`,
 		Example: "  fanfold chart pre-upgrade --nodes 3",
 		Args:    withUsage(cobra.NoArgs),
 	})
@@ -86,10 +92,15 @@ in --brokers is not in DNS, there are no pods yet, and nothing is checked.`,
 			return a.say("No node runs yet.")
 		}
 		var ids []int32
+		var tooOld error
 		err := a.withClient(cmd.Context(), func(ctx context.Context, c *admin.Client) (err error) {
+			tooOld = c.CheckVersion(ctx)
 			ids, err = admin.ListNodes(ctx, c)
 			return err
 		})
+		if tooOld != nil && len(ids) > 1 { // a single pod restarts as a whole anyway
+			return errNoRollingUpgrade
+		}
 		if err != nil {
 			return fmt.Errorf("%w; %s", err, repairAdvice)
 		}
@@ -101,6 +112,10 @@ in --brokers is not in DNS, there are no pods yet, and nothing is checked.`,
 		s, err := a.awaitWell(ctx)
 		if err != nil {
 			return fmt.Errorf("%w; %s", err, repairAdvice)
+		}
+		if level := s.FeatureLevel; level != nil && level.Current > node.FeatureLevel {
+			return fmt.Errorf("the cluster has feature level %d, and this image supports levels up to %d, so its pods could not start: keep the newer image",
+				level.Current, node.FeatureLevel)
 		}
 		var out strings.Builder
 		out.WriteString("The cluster is well.\n")

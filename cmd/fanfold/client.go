@@ -13,8 +13,12 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 )
 
-// upgradeCommands only warn of a broker that is too old, because an operator needs them to back up and upgrade its cluster.
-var upgradeCommands = []string{"fanfold backup create", "fanfold chart", "fanfold cluster"}
+// upgradeCommands only warn of a broker that is too old, because an operator needs them to upgrade its cluster, or to mirror it.
+// A backup is not among them: as a way back, it must be in a format that the old release can restore.
+var upgradeCommands = []string{"fanfold chart", "fanfold cluster", "fanfold export"}
+
+// waitingNodesHint follows that warning, because the older nodes cannot tell a waiting node from a broken one.
+const waitingNodesHint = "Nodes that already run the new release serve no clients until all nodes do."
 
 func isUpgradeCommand(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(upgradeCommands, func(path string) bool { return strings.HasPrefix(cmd.CommandPath(), path) })
@@ -30,7 +34,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*admin.Client, erro
 	switch {
 	case err == nil:
 	case a.acceptsOldBrokers:
-		a.oldBrokerWarning.Do(func() { fmt.Fprintln(a.stderr, a.errStyle.alert("warning:"), err) })
+		a.oldBrokerWarning.Do(func() { fmt.Fprintf(a.stderr, "%s %v\n%s\n", a.errStyle.alert("warning:"), err, waitingNodesHint) })
 	default:
 		c.Close()
 		return nil, err

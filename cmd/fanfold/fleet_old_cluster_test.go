@@ -4,19 +4,17 @@ package main
 
 import (
 	"errors"
-	"io"
 	"net"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // An operator tries a rolling upgrade from a release before 0.5, and takes it back. Then all nodes restart together,
-// and one of them is gone for good.
+// except one that is declared gone although it is only frozen.
 func TestOldClusterWaitsForAllNodes(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds an old release")
@@ -41,12 +39,16 @@ func TestOldClusterWaitsForAllNodes(t *testing.T) {
 		want(t, health.stderr, texts...)
 	}
 	publish("before")
+	hook := fanfold(t, "", "chart", "pre-upgrade", "--nodes", "4", "--brokers", first.address)
+	if hook.status != exitFailed || !strings.Contains(hook.stderr, "a rolling upgrade from a release before 0.5 is not possible") {
+		t.Errorf("the chart's hook lets a rolling upgrade begin: %+v", hook)
+	}
 
 	first.stop()
 	first.via = nil
 	first.launch()
-	awaitNotReady("upgrade of nodes 2, 3", "Stop all older nodes", "fanfold/force-stop=true", "--gone-nodes")
-	wantTurnedAway(t, first.address)
+	awaitNotReady("upgrade of nodes 2, 3", "start them with the new release", "fanfold/force-stop=true", "--gone-nodes")
+	wantRefused(t, first.address)
 	publish("beside a waiting node")
 
 	first.stop()
@@ -55,12 +57,13 @@ func TestOldClusterWaitsForAllNodes(t *testing.T) {
 	f.awaitInSync()
 	publish("after going back")
 
-	f.kill()
-	for _, s := range f.nodes {
+	third := f.node(3)
+	third.signal(syscall.SIGSTOP)
+	for _, s := range f.nodes[:2] {
+		s.Kill()
 		s.via = nil
+		s.launch()
 	}
-	first.launch()
-	f.node(2).launch()
 	awaitNotReady("upgrade of node 3.")
 	first.stop()
 	first.args = append(first.args, "--gone-nodes", "3")
@@ -69,14 +72,13 @@ func TestOldClusterWaitsForAllNodes(t *testing.T) {
 	f.node(2).awaitReady()
 	publish("without node 3")
 
-	third := f.node(3)
-	third.via = released
+	third.signal(syscall.SIGCONT)
+	await(t, "the old process of node 3 ends", func() bool { return !third.Running() })
 	third.launch()
-	await(t, "the old release of node 3 is refused", func() bool { return !third.Running() || len(third.complaints()) > 0 })
+	await(t, "the old release of node 3 is refused", func() bool { return !third.Running() })
 	if strings.Contains(third.Stdout(), "is ready") {
 		t.Errorf("the old release serves in the upgraded cluster: %s", third.Stdout())
 	}
-	third.Kill()
 	third.via = nil
 	third.launch()
 	f.awaitInSync()
@@ -84,18 +86,14 @@ func TestOldClusterWaitsForAllNodes(t *testing.T) {
 		"before\n", "beside a waiting node\n", "after going back\n", "without node 3\n")
 }
 
-// wantTurnedAway checks that a node closes a client's connection instead of letting it hang.
-func wantTurnedAway(t *testing.T, address string) {
+// wantRefused checks that a node refuses a client's connection, as a node does that is down.
+func wantRefused(t *testing.T, address string) {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
-	if err != nil {
-		t.Fatal(err)
+	if err == nil {
+		err = conn.Close()
 	}
-	defer conn.Close()
-	if err := conn.SetReadDeadline(time.Now().Add(readyWithin)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("a client's connection to the waiting node: %v", err)
+	if !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a client's connection to the waiting node is not refused: %v", err)
 	}
 }

@@ -71,7 +71,7 @@ const fromFlagName = "--from"
 // ofSource rewrites the advice in an error of connecting, which names the flags for this cluster.
 var ofSource = strings.NewReplacer(
 	"--user or --login", "--from-user", "--login and --user", "--from-user", "--tls-", "--from-tls-", "--password-file", "--from-password-file",
-	"--client-config", "--from-client-config", "FANFOLD_PASSWORD", "FANFOLD_FROM_PASSWORD", " start one with: fanfold serve", "",
+	"--client-config", "--from-client-config", "FANFOLD_PASSWORD", "FANFOLD_FROM_PASSWORD", " start one with: fanfold serve; if it is still starting, see: fanfold health", "",
 )
 
 // connectSource also returns the addresses that it has used. known are those for which no flag or file names any.

@@ -74,9 +74,10 @@ func TestOldBrokerMustBeUpgraded(t *testing.T) {
 			t.Run("the library refuses it", old.checkLibrary)
 			t.Run("a mirror copies from it", old.checkMirror)
 			t.Run("an upgrade can be prepared", func(t *testing.T) {
+				want(t, succeed(t, "", "chart", "pre-upgrade", "--nodes", "3", "--brokers", old.address), "The cluster is well.")
 				commands := [][]string{{"cluster", "status"}, {"cluster", "nodes"}}
-				if version == "0.4" {
-					commands = append(commands, []string{"backup", "create", filepath.Join(t.TempDir(), "backups")})
+				if version == "0.3" { // it has no export of its own
+					commands = append(commands, []string{"export"})
 				}
 				for _, args := range commands {
 					r := fanfold(t, "", append(args, "--brokers", old.address)...)
@@ -91,7 +92,8 @@ func TestOldBrokerMustBeUpgraded(t *testing.T) {
 
 func (b oldBroker) checkCommands(t *testing.T) {
 	for _, args := range [][]string{
-		{"queue", "list"}, {"queue", "create", "other"}, {"queue", "work", "mail", "--exec", "true"}, {"produce", "mail"}, {"export"},
+		{"queue", "list"}, {"queue", "create", "other"}, {"queue", "work", "mail", "--exec", "true"}, {"produce", "mail"},
+		{"backup", "create", filepath.Join(t.TempDir(), "backups")},
 	} {
 		fail(t, exitFailed, mustUpgrade, "x\n", append([]string{"--brokers", b.address}, args...)...)
 	}

@@ -83,7 +83,7 @@ const (
 	adminUser        = "admin"
 	serverFile       = "server.pem"
 	serverLifetime   = 2 * 365 * 24 * time.Hour
-	adminWithin      = 20 * time.Second // the cluster may raise its feature level first
+	adminWithin      = 20 * time.Second // the metadata may need an election first
 	adminRepeatAfter = 100 * time.Millisecond
 )
 

@@ -50,7 +50,21 @@ var namedSettings = []struct{ flag, config, usage string }{
 	{"amqp", "amqp.listener", "serve clients of RabbitMQ (AMQP 0-9-1) at `HOST:PORT`"},
 	{"node-id", "node.id", "`NUMBER` of this node, or hostname: the number behind the last - of the host's name"},
 	{"rack", "broker.rack", "`NAME` of where this node stands; replicas are spread over racks"},
-	{"gone-nodes", "upgrade.gone.nodes", "`ID,...` of nodes that are gone for good, to upgrade a cluster older than 0.5 without them"},
+	{goneNodesFlag, "upgrade.gone.nodes", "`ID,...` of nodes that are gone for good, to upgrade a cluster older than 0.5 without them"},
+}
+
+// goneNodesFlag may be repeated, because an operator learns of such nodes one at a time.
+const goneNodesFlag = "gone-nodes"
+
+// joinedFlag is a comma-separated list to which each use of its flag adds.
+type joinedFlag []string
+
+func (f *joinedFlag) String() string { return strings.Join(*f, ",") }
+func (f *joinedFlag) Type() string   { return "string" }
+
+func (f *joinedFlag) Set(text string) error {
+	*f = append(*f, text)
+	return nil
 }
 
 // usualAddresses are the values of flags that are given without one.
@@ -70,7 +84,11 @@ func (f *settingsFlags) addNamed(flags *pflag.FlagSet, flag string) {
 	for _, n := range namedSettings {
 		if n.flag == flag {
 			def, _ := configs.Find(configs.Broker, n.config)
-			flags.String(n.flag, "", n.usage+presetOf(def))
+			if n.flag == goneNodesFlag {
+				flags.Var(new(joinedFlag), n.flag, n.usage)
+			} else {
+				flags.String(n.flag, "", n.usage+presetOf(def))
+			}
 			flags.Lookup(n.flag).NoOptDefVal = usualAddresses[n.flag]
 			f.named[n.flag] = n.config
 		}

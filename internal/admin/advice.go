@@ -16,7 +16,7 @@ import (
 )
 
 // errNoAdvice says that a broker does not know the question.
-var errNoAdvice = errors.New("its coordinator gives no advice: Fanfold's brokers do, once all nodes of the cluster run this version")
+var errNoAdvice = errors.New("its coordinator gives no advice (Fanfold 0.5 or later is required)")
 
 // AdviseGroups returns how many consumers groups need, in the order of the names.
 func AdviseGroups(ctx context.Context, c *Client, names []string) ([]advice.Advice, Failures, error) {
@@ -36,7 +36,7 @@ func AdviseGroups(ctx context.Context, c *Client, names []string) ([]advice.Advi
 		return nil, nil, err
 	}
 	if !served[int16(kmsg.DescribeShareGroupOffsets)] {
-		return nil, nil, errors.New("these brokers give no advice: Fanfold's brokers do, once all nodes of the cluster run this version")
+		return nil, nil, errors.New("these brokers give no advice (Fanfold 0.5 or later is required)")
 	}
 	resp, err := req.RequestWith(ctx, reading{c})
 	if err != nil {

@@ -183,7 +183,7 @@ func (c *Client) unreachable(pinging context.Context, err error) error {
 		cause = "no connection within " + firstAnswerTime(c.options.Timeout).String()
 	}
 	if cause != "" {
-		return &OutageError{fmt.Errorf("no broker at %s: %s; is a broker running there? start one with: fanfold serve", addresses, cause)}
+		return &OutageError{fmt.Errorf("no broker at %s: %s; is a broker running there? start one with: fanfold serve; if it is still starting, see: fanfold health", addresses, cause)}
 	}
 	if ended(pinging) {
 		return &OutageError{fmt.Errorf("%s accepts connections but gives no answer within %s; is it a broker that still looks for its cluster, or a port with TLS (--tls-ca)?",

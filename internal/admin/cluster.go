@@ -309,8 +309,8 @@ func nodeConfigsRequest(node int32, names ...string) *kmsg.DescribeConfigsReques
 	return req
 }
 
-// gatherSettings asks each node for its seeds, and how fast it may copy. Only advice depends on them. They
-// have a request of their own, because older brokers refuse it to a user who may only describe the cluster.
+// gatherSettings asks each node for its seeds, and how fast it may copy. Only advice depends on them, so
+// they have a request of their own, whose failure is ignored.
 func (v *Cluster) gatherSettings(ctx context.Context, c *Client) {
 	v.eachOf(func(n *Node) bool { return n.Up && !n.silent && len(v.nodes) > 1 }, func(n *Node) {
 		resp, err := c.ask(ctx, n.ID, nodeConfigsRequest(n.ID, seedsConfig, sendLimitConfig, receiveLimitConfig))

@@ -165,7 +165,7 @@ func (k remoteCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, h
 		return nil, withCause(err)
 	}
 	if slices.ContainsFunc(partitions, QueuePartition.Untold) {
-		return nil, errors.New("these brokers cannot do that with the records of a share group: Fanfold's can")
+		return nil, errors.New("these brokers cannot change the records of a share group (Fanfold 0.5 or later is required)")
 	}
 	if !slices.ContainsFunc(partitions, func(p QueuePartition) bool { return p.Ready != nil }) {
 		return nil, fmt.Errorf("%s: %s", q, cmp.Or(partitions[0].Note, "the group has not begun to read it"))

@@ -145,7 +145,7 @@ func KnownQueues(ctx context.Context, c *Client) (all []Queue) {
 }
 
 // ErrNoFileCalls is the error of CallFile with Apache Kafka.
-var ErrNoFileCalls = errors.New("these brokers cannot do this (a Fanfold broker is required)")
+var ErrNoFileCalls = errors.New("these brokers cannot do this (Fanfold 0.5 or later is required)")
 
 // CallFile sends a call of package apply to a node, and returns the answer's JSON.
 func (c *Client) CallFile(ctx context.Context, call json.RawMessage) (json.RawMessage, error) {

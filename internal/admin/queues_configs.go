@@ -61,7 +61,7 @@ func PauseQueue(ctx context.Context, c *Client, q Queue, pause bool) (changed bo
 	}
 	if CodeOf(err) == nil { // no broker has refused it
 		if configs, _ := queueConfigs(ctx, c, q); configs != nil && configs.Find(setting.Paused) == nil {
-			err = errors.New("these brokers cannot pause a queue (a Fanfold broker is required)")
+			err = errors.New("these brokers cannot pause a queue (Fanfold 0.5 or later is required)")
 		}
 	}
 	return false, nil, err

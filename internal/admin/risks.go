@@ -117,7 +117,7 @@ func (r *Risk) explain(c *risk.Cluster, found risk.Risk) {
 	}
 	if r.Metadata && isPlacement(r.Kind) {
 		cause = strings.Replace(cause, "replicas", "voters", 1)
-		r.Fix = "the votes move by themselves, so start the nodes that are down; if none is down or draining, upgrade all nodes"
+		r.Fix = "the votes move by themselves, so start the nodes that are down"
 	}
 	r.What = fmt.Sprintf("%s: without %s, %s", cause, r.failure(), r.harm(effect))
 }

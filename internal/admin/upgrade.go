@@ -46,6 +46,9 @@ func (s *Status) judgeUpgrade(v *Cluster) {
 	}
 	older := levels.NodesBelow(levels.Highest())
 	switch {
+	case len(levels.Gone()) > 0:
+		s.note("replace or decommission each of them, or start it with the new release",
+			"the feature level stays at %d while nodes that were declared gone are registered: %s", levels.Level, JoinIDs(levels.Gone()))
 	case len(older) > 0 && levels.Held:
 		s.note("upgrade the remaining nodes one at a time, and then run: fanfold cluster finalize",
 			"%s an older release, and the feature level is held at %d", nodesRun(older), levels.Level)
@@ -54,7 +57,7 @@ func (s *Status) judgeUpgrade(v *Cluster) {
 			"%s an older release, so the feature level is still %d", nodesRun(older), levels.Level)
 	case levels.FinalizationPending():
 		s.note("once you no longer want to go back, run: fanfold cluster finalize",
-			"the upgrade is not finalized: the feature level is held at %d, so the nodes can still go back to the previous release", levels.Level)
+			"the upgrade is not finalized: the feature level is held at %d, so the nodes can still go back to Fanfold %s", levels.Level, featurelevel.PreviousRelease)
 	case levels.Available > levels.Level:
 		s.note("", "the feature level rises from %d to %d as soon as all nodes are up", levels.Level, levels.Available)
 	}

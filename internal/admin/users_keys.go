@@ -50,5 +50,5 @@ func callKeys(ctx context.Context, c *Client, doing string, call accesskey.Call)
 			return nil, answerError(doing, r.ErrorCode, r.ErrorMessage)
 		}
 	}
-	return nil, fmt.Errorf("%s: this broker has no access keys (a Fanfold broker is required)", doing)
+	return nil, fmt.Errorf("%s: this broker has no access keys (Fanfold 0.5 or later is required)", doing)
 }

@@ -6,6 +6,7 @@ package featurelevel
 import (
 	"encoding/json"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,6 +17,19 @@ import (
 // Feature is the name under which an UpdateFeatures request finalizes an upgrade. ApiVersions does not list it,
 // because Kafka's tools expect to know every listed feature.
 const Feature = "fanfold.feature.level"
+
+// PreviousRelease is the version to which a cluster can go back while its level is held.
+const PreviousRelease = "0.5"
+
+// standInPrefix begins the version in a registration that was made for a node that is gone.
+const standInPrefix = "gone, was "
+
+// StandIn returns the version under which other nodes register a node that is gone. The node's next own
+// registration replaces it.
+func StandIn(lastVersion string) string { return standInPrefix + lastVersion }
+
+// IsStandIn reports whether a registered version is a result of StandIn.
+func IsStandIn(version string) bool { return strings.HasPrefix(version, standInPrefix) }
 
 // holdKey is the key of the definition that stores a hold. Its value is the level that is held, so the hold ends by
 // itself when that level is left. Fanfold 0.5 stores and copies the definition, and otherwise ignores it.
@@ -80,6 +94,17 @@ func (s *State) NodesBelow(level uint16) []int32 {
 	var ids []int32
 	for _, n := range s.Nodes {
 		if n.MaxLevel < level {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// Gone returns the nodes that an operator has declared gone, and that are still registered.
+func (s *State) Gone() []int32 {
+	var ids []int32
+	for _, n := range s.Nodes {
+		if IsStandIn(n.Version) {
 			ids = append(ids, n.ID)
 		}
 	}

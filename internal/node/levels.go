@@ -101,7 +101,7 @@ func (n *Node) proposeLevel(ctx context.Context, level uint16) error {
 		}
 		return err
 	}
-	n.opts.Logger.Info("the cluster's feature level is raised", "from", from, "to", level)
+	n.opts.Logger.Warn("the cluster's feature level is raised, so older releases can no longer open its data", "from", from, "to", level)
 	return nil
 }
 

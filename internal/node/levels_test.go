@@ -148,6 +148,16 @@ func (r *upgradeRig) wantLevel(level uint16) {
 	}
 }
 
+// wantFormat checks the format that a node's data directory has on disk.
+func (r *upgradeRig) wantFormat(id int32, format int) {
+	r.t.Helper()
+	dir, err := readDataDir(r.fs, r.dirs[id])
+	must(r.t, err)
+	if dir.Format != format {
+		r.t.Errorf("node %d has format %d, want %d", id, dir.Format, format)
+	}
+}
+
 func TestOldClusterServesOnceAllNodesAreUpgraded(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		r := newUpgradeRig(t, oldLevel)
@@ -161,8 +171,10 @@ func TestOldClusterServesOnceAllNodesAreUpgraded(t *testing.T) {
 		if running := r.running(); len(running) > 0 {
 			t.Fatalf("nodes %v serve while node 3 is not upgraded", running)
 		}
+		r.wantFormat(1, FormatVersion) // a crash now must leave the way back to 0.1 open
 		r.launch(3, 0)
 		r.awaitServing(1, 2, 3)
+		r.wantFormat(1, walFormat)
 		r.wantLevel(FeatureLevel)
 	})
 }
@@ -192,6 +204,9 @@ func TestOldClusterIsUpgradedWithoutAGoneNode(t *testing.T) {
 		r.halt(3)
 		r.awaitServing(1, 2)
 		r.wantLevel(ServingFeatureLevel)
+		if gone := featurelevel.Of(r.node(2).Image()).Gone(); !slices.Equal(gone, []int32{3}) {
+			t.Errorf("the nodes that are gone are %v", gone)
+		}
 
 		r.launch(3, oldLevel)
 		if err := <-r.ended[3]; !errors.Is(err, kerr.UnsupportedVersion) && !strings.Contains(fmt.Sprint(err), "runs feature levels") {

@@ -62,9 +62,9 @@ type Options struct {
 	// Waits is called with what the node waits for while its cluster forms. It may be nil.
 	Waits func(what string)
 
-	// WaitsForUpgrade is called when the node finds its cluster below ServingFeatureLevel. The function that it
-	// returns is called when the wait ends. It may be nil.
-	WaitsForUpgrade func() (ended func())
+	// PauseClients is called when the node has to wait for the upgrade of other nodes. The function that it returns
+	// is called when the node can serve. It may be nil.
+	PauseClients func() (resume func(context.Context) error)
 
 	// SyncWholeFrom has no effect.
 	//

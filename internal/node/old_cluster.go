@@ -37,17 +37,34 @@ func (n *Node) awaitServingLevel(ctx context.Context) error {
 		}
 		return nil
 	}
-	if n.opts.WaitsForUpgrade != nil {
-		defer n.opts.WaitsForUpgrade()()
+	if staticSetting[bool](n, holdSetting) {
+		n.opts.Logger.Warn("upgrade.hold cannot keep this cluster's release as a way back: the data is migrated to that of Fanfold " + featurelevel.PreviousRelease)
+	}
+	if reason := n.leaveOldLevel(ctx); reason != "" {
+		if err := n.awaitOtherNodes(ctx, reason); err != nil {
+			return err
+		}
+	}
+	return n.repairRegistration(ctx)
+}
+
+// awaitOtherNodes waits until the cluster has left its old level, and reports why it waits.
+func (n *Node) awaitOtherNodes(ctx context.Context, reason string) error {
+	resume := func(context.Context) error { return nil }
+	if n.opts.PauseClients != nil {
+		resume = n.opts.PauseClients()
+	}
+	// Nothing enters the write-ahead log during the wait. Releases before 0.3 refuse a directory that may have such a
+	// log, so leaving the mark in place would end the way back to them if this process is killed.
+	format := n.dir.Format
+	if !n.crashed {
+		if err := n.setFormat(FormatVersion); err != nil {
+			return err
+		}
 	}
 	var reported string
 	var reportedAt time.Time
-	for {
-		n.setPeers() // reconcile does not run yet, and the other nodes may restart at new addresses
-		reason := n.leaveOldLevel(ctx)
-		if n.Image().FeatureLevel() >= ServingFeatureLevel {
-			return n.repairRegistration(ctx)
-		}
+	for ; reason != ""; reason = n.leaveOldLevel(ctx) {
 		if reason != reported || time.Since(reportedAt) >= oldClusterReminder {
 			reported = reason
 			reportedAt = time.Now()
@@ -60,10 +77,31 @@ func (n *Node) awaitServingLevel(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", reason, ctx.Err())
 		}
 	}
+	if err := n.setFormat(format); err != nil {
+		return err
+	}
+	return resume(ctx)
 }
 
-// leaveOldLevel raises the level to ServingFeatureLevel if it can. Otherwise it returns what the operator has to do.
+// setFormat durably changes the format of the data directory.
+func (n *Node) setFormat(format int) error {
+	if n.dir.Format == format {
+		return nil
+	}
+	n.dir.Format = format
+	if err := n.dir.write(n.opts.FS, n.opts.DataDir); err != nil {
+		return DirError(n.opts.DataDir, err)
+	}
+	return nil
+}
+
+// leaveOldLevel raises the level to ServingFeatureLevel if it can. While the level is still lower, it returns what
+// the operator has to do.
 func (n *Node) leaveOldLevel(ctx context.Context) (reason string) {
+	n.setPeers() // reconcile does not run yet, and the other nodes may restart at new addresses
+	if n.Image().FeatureLevel() >= ServingFeatureLevel {
+		return ""
+	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	var problems []string
@@ -93,8 +131,8 @@ func upgradeAdvice(level uint16, old []int32) string {
 		nodes = "nodes " + strings.Join(ids, ", ")
 	}
 	return fmt.Sprintf("waiting for the upgrade of %s. The cluster's data is older than Fanfold 0.5 (feature level %d), "+
-		"so a rolling upgrade is not possible, and this node serves no clients until all nodes have started with the new release. "+
-		"Stop all older nodes, and start them with the new release. "+
+		"so a rolling upgrade is not possible. This node serves no clients until all nodes have started with the new release. "+
+		"Stop those nodes if they are running, and start them with the new release. "+
 		"On Kubernetes, annotate all pods with fanfold/force-stop=true, and then delete them together. "+
 		"If a node is gone for good or has lost its disk, restart this node with --gone-nodes ID. See docs/operation/upgrades.md.", nodes, level)
 }
@@ -118,8 +156,10 @@ func (n *Node) giveUp(ctx context.Context, id int32) error {
 	switch {
 	case gone == nil:
 		return errors.New("the cluster has no such node")
-	case gone.MaxFeatureLevel >= ServingFeatureLevel:
+	case featurelevel.IsStandIn(gone.Version):
 		return nil
+	case gone.MaxFeatureLevel >= ServingFeatureLevel:
+		return errors.New("it is upgraded already")
 	case n.responds(ctx, id):
 		return errors.New("it is running")
 	}
@@ -136,10 +176,12 @@ func (n *Node) giveUp(ctx context.Context, id int32) error {
 // registerStandIn registers a node that is gone as if it had been upgraded.
 //
 // The node cannot be removed instead, because it still has replicas, and only a serving cluster can move them.
-// Nothing is deleted: the node may return with the new release, and is refused if it returns with the old one.
+// Nothing is deleted, so the node may return with the new release. The old release cannot register any more, and
+// admit refuses an old process that was only frozen or cut off.
 func (n *Node) registerStandIn(ctx context.Context, gone *cluster.Node) error {
 	standIn := cluster.RegisterNode{Node: *gone}
 	standIn.Node.MaxFeatureLevel = ServingFeatureLevel
+	standIn.Node.Version = featurelevel.StandIn(gone.Version)
 	if _, replaced := n.Image().Removed(gone.Directory); replaced {
 		// `cluster replace` has barred the directory, and a barred one cannot be registered.
 		_, _ = rand.Read(standIn.Node.Directory[:]) // never fails

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/replication"
 	"github.com/fanfold/fanfold/replication/peer"
@@ -187,6 +188,9 @@ func (n *Node) admit(h peer.Hello) error {
 	}
 	if gone, ok := image.Removed(h.Directory); ok && !n.stillVotes(gone.ID) {
 		return fmt.Errorf("node %d with this data directory was removed from the cluster: start it with an empty one", gone.ID)
+	}
+	if known := image.Node(h.NodeID); known != nil && known.Version == featurelevel.StandIn(h.Version) {
+		return fmt.Errorf("node %d was declared gone, and the cluster was upgraded without it: start it with the new release", h.NodeID)
 	}
 	if known := image.Node(h.NodeID); known != nil && known.Directory != h.Directory {
 		return fmt.Errorf("node id %d belongs to another data directory: start node %d with its own, or choose another --node-id", h.NodeID, h.NodeID)

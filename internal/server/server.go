@@ -131,7 +131,7 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 	if cfg.Node.Peers, err = s.listenPeers(ctx, &cfg); err != nil {
 		return err
 	}
-	cfg.Node.WaitsForUpgrade = s.turnAwayClients
+	cfg.Node.PauseClients = s.pauseListeners
 	if s.Node, err = node.Open(ctx, cfg.Node); err != nil {
 		return err
 	}

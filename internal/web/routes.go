@@ -29,9 +29,9 @@ func (s *Server) routes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case isOfAPI(r.URL.Path):
-			serveAPI(s.api.Load(), w, r)
+			s.serveAPI(s.api.Load(), w, r)
 		case strings.HasPrefix(r.URL.Path+"/", "/api/"):
-			serveAPI(s.management.Load(), w, r)
+			s.serveAPI(s.management.Load(), w, r)
 		case strings.HasPrefix(r.URL.Path, "/debug/pprof/"):
 			s.serveProfiler(w, r)
 		default:

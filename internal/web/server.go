@@ -103,15 +103,20 @@ func (s *Server) SetAPI(api http.Handler) { s.api.Store(&api) }
 // SetManagement makes RabbitMQ's management API available.
 func (s *Server) SetManagement(api http.Handler) { s.management.Store(&api) }
 
-func serveAPI(api *http.Handler, w http.ResponseWriter, r *http.Request) {
+// serveAPI passes a request to an API. While the node starts there is none, and the caller is asked to try again.
+func (s *Server) serveAPI(api *http.Handler, w http.ResponseWriter, r *http.Request) {
 	if api != nil {
 		(*api).ServeHTTP(w, r)
 		return
 	}
+	detail := "the node is starting; try again"
+	if s.waitsFor.Load() != nil {
+		detail += "; /readyz shows what it waits for"
+	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.Header().Set("Retry-After", "1")
 	w.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = io.WriteString(w, `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"the node is starting; try again","not_stored":true}`+"\n") // it does not matter if the client has left
+	_, _ = io.WriteString(w, `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"`+detail+`","not_stored":true}`+"\n") // it does not matter if the client has left
 }
 
 // SetConsole gives the console all paths that have no other use.

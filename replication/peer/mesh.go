@@ -284,12 +284,12 @@ func (m *Mesh) spawn(task func()) bool {
 
 // SetPeers sets the nodes to stay connected with, by node id and address. This node's own
 // id is ignored. Connections with nodes that are left out now are closed. So are
-// connections from other nodes that are no longer admitted.
+// connections with processes that are no longer admitted.
 func (m *Mesh) SetPeers(addresses map[int32]string) {
 	addresses = maps.Clone(addresses)
 	delete(addresses, m.self().NodeID)
-	ended, guests := m.setPeers(addresses)
-	for _, c := range guests {
+	ended, others := m.setPeers(addresses)
+	for _, c := range others {
 		if m.cfg.Admit(c.peer) != nil {
 			ended = append(ended, c)
 		}
@@ -299,17 +299,13 @@ func (m *Mesh) SetPeers(addresses map[int32]string) {
 	}
 }
 
-// setPeers returns the connections with nodes that were peers until now, and those from
-// nodes that were not.
-func (m *Mesh) setPeers(addresses map[int32]string) (ended, guests []*conn) {
+// setPeers returns the connections with nodes that are no longer peers, and all other connections.
+func (m *Mesh) setPeers(addresses map[int32]string) (ended, others []*conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, n := range m.mu.nodes {
-		if _, wanted := addresses[id]; wanted {
-			continue
-		}
-		if !n.wanted {
-			guests = append(guests, n.conns()...)
+		if _, wanted := addresses[id]; wanted || !n.wanted {
+			others = append(others, n.conns()...)
 			continue
 		}
 		n.wanted, n.address = false, ""
@@ -329,7 +325,7 @@ func (m *Mesh) setPeers(addresses map[int32]string) (ended, guests []*conn) {
 			n.wakeLinks()
 		}
 	}
-	return ended, guests
+	return ended, others
 }
 
 var errLeftOut = errors.New("the node is not one of the cluster any more")

@@ -66,7 +66,7 @@ func (s *Service) previewFrom(ctx context.Context, c queueapi.Caller, base queue
 	return harm, nil
 }
 
-// addRisks counts for the command line of the last release. That asks for no preview, and relies on the dry run.
+// addRisks counts for the command line of Fanfold 0.4, which asks for no preview, and relies on the dry run.
 func (s *Service) addRisks(ctx context.Context, c queueapi.Caller, entry *declared.File, o *declared.Outcome) error {
 	if changes := len(entry.Policies) > 0 && o.Differs() || len(entry.SQSQueues) > 0 && o.Result == declared.Changed; !changes {
 		return nil

@@ -89,7 +89,7 @@ func (f *pageRuns) gatherAll(ctx context.Context, c Cluster, source *Facts) erro
 			log.Partitions[p.Partition].Err = silentPartition(p)
 		case p.Failure != nil || p.Start < 0: // the group has not begun with it
 		case v == nil:
-			return errors.New("these brokers do not tell what the records of a share group do: Fanfold's can")
+			return errors.New("cannot list jobs: these brokers do not report record states (Fanfold 0.5 or later is required)")
 		default:
 			f.priority = max(f.priority, v.Priority)
 			if g := f.gathering(p.Partition, p.Start); g != nil {

@@ -51,7 +51,7 @@ type maker struct {
 // error is a [*Refusal].
 func InSteps(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) (*queuewire.Made, error) {
 	if spec.Push != (queuewire.Push{}) {
-		return nil, errors.New("a push needs a Fanfold broker, and a group name of at most 255 bytes")
+		return nil, errors.New("a push needs Fanfold 0.5 or later, and a group name of at most 255 bytes")
 	}
 	spec.Configs = maps.Clone(spec.Configs)
 	m := &maker{brokers: brokers{to, spec.DryRun}, spec: spec}
@@ -265,7 +265,7 @@ func (m *maker) changes(ctx context.Context, has map[string]config, isNew bool) 
 		leftOut = append(leftOut, name+"="+defaults[name])
 	}
 	if len(leftOut) > 0 {
-		m.note("the queue is without %s, which these brokers do not support (a Fanfold broker is required)", strings.Join(leftOut, ", "))
+		m.note("the queue is without %s, which these brokers do not support (Fanfold 0.5 or later is required)", strings.Join(leftOut, ", "))
 	}
 	return changes, nil
 }

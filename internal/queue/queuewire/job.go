@@ -182,4 +182,4 @@ func JobStates() []string {
 }
 
 // NoJobCalls says why brokers give no answer to these calls.
-const NoJobCalls = "these brokers cannot show or change single jobs (a Fanfold broker is required)"
+const NoJobCalls = "these brokers cannot show or change single jobs (Fanfold 0.5 or later is required)"

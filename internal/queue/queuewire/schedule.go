@@ -100,4 +100,4 @@ type Schedules struct {
 }
 
 // NoSchedules says why brokers give no answer to a ScheduleCall.
-const NoSchedules = "these brokers have no schedules (a Fanfold broker is required)"
+const NoSchedules = "these brokers have no schedules (Fanfold 0.5 or later is required)"

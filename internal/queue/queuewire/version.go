@@ -13,7 +13,7 @@ import (
 )
 
 // ErrBrokerTooOld is the error of CheckBrokerVersion.
-var ErrBrokerTooOld = errors.New("this broker is older than Fanfold 0.5 and must be upgraded; see docs/operation/upgrades.md")
+var ErrBrokerTooOld = errors.New("this broker is older than Fanfold 0.5 and must be upgraded; until then, use a client of its own release; see docs/operation/upgrades.md")
 
 // versionProbe is a call that every Fanfold broker refuses before it checks any permission, so it leaves no entry in
 // the audit log. Fanfold 0.4 refuses it because it does not know the field, and later versions because the call is empty.

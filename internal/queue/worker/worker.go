@@ -226,7 +226,7 @@ func (w *worker) record(job *client.Message, v outcome, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if errors.Is(err, errors.ErrUnsupported) {
-		v.action, v.why = jobNacked, "the brokers cannot snooze (a Fanfold broker is required)"
+		v.action, v.why = jobNacked, "the brokers cannot snooze (Fanfold 0.5 or later is required)"
 		err = nil
 	} else if errors.Is(err, client.ErrCancelled) || errors.Is(err, client.ErrRanTooLong) {
 		v.stop(err)

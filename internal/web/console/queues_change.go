@@ -246,7 +246,7 @@ func (r *request) settingWouldRemove(q admin.Queue, name string, value *string) 
 		return nil, err
 	}
 	spec.DryRun = true
-	made, err := r.queues.Create(r.ctx, r.caller, spec) // at this node: another one may be too old to count
+	made, err := r.queues.Create(r.ctx, r.caller, spec)
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func objectOf(from rabbitdefs.Object) Object {
 func (o *Object) OfRabbitMQ() rabbitdefs.Object {
 	return rabbitdefs.Object{
 		VirtualHost: cmp.Or(o.VirtualHost, "/"), Name: o.Name, Durable: o.Durable == nil || *o.Durable, AutoDelete: o.AutoDelete,
-		Arguments: o.Arguments, Policy: o.Implied, Implied: o.Implied,
+		Arguments: o.Arguments, Implied: o.Implied,
 	}
 }
 

@@ -35,11 +35,9 @@ type Object struct {
 	AutoDelete  bool      `json:"auto_delete"`
 	Internal    bool      `json:"internal"`
 	Arguments   Arguments `json:"arguments"`
-	// Policy has the arguments that programs do not name when they declare: those of Implied, and those that the file's
-	// policies add or override. It is for a cluster that cannot store policies yet.
-	Policy Arguments `json:"policy_arguments,omitempty"`
-	// Implied has the default type of the virtual host, and what an export of Fanfold has as policy_arguments.
-	Implied Arguments `json:"-"`
+	// Implied has the arguments that programs do not name when they declare: the default type of the virtual host, and
+	// what an export of Fanfold has as policy_arguments.
+	Implied Arguments `json:"policy_arguments,omitempty"`
 }
 
 // Binding leads from an exchange to a queue or to another exchange.
@@ -290,7 +288,6 @@ func (r *reader) readExchanges() {
 		case !slices.Contains(exchangeTypes, x.Type):
 			r.skip("exchange", x, fmt.Sprintf("its type %s is from a plugin; route with one of %s", x.Type, strings.Join(exchangeTypes, ", ")))
 		default:
-			r.applyPolicies(&x, Exchange)
 			r.Exchanges = append(r.Exchanges, x)
 		}
 		return nil
@@ -317,9 +314,11 @@ func (r *reader) readQueues() {
 		case strings.HasPrefix(q.Name, "amq."):
 			r.skip("queue", q, "RabbitMQ has made up its name; its program will declare a new one")
 		default:
-			r.applyPolicies(&q, kind)
 			if q.Type = kind; kind != "classic" && (named == "" || r.queueType(q.VirtualHost) == kind) { // its programs need not name the type
-				q.Policy["x-queue-type"], q.Implied["x-queue-type"] = kind, kind
+				if q.Implied == nil {
+					q.Implied = Arguments{}
+				}
+				q.Implied["x-queue-type"] = kind
 			}
 			r.Queues = append(r.Queues, q)
 		}

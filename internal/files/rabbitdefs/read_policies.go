@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"strings"
 )
 
@@ -70,12 +69,4 @@ func (r *reader) addPolicy(p *Policy) error {
 		r.Policies = append(r.Policies, p)
 	}
 	return nil
-}
-
-// applyPolicies sets o.Implied and o.Policy.
-func (r *reader) applyPolicies(o *Object, kind string) {
-	o.Implied = Arguments{}
-	maps.Copy(o.Implied, o.Policy)
-	o.Policy = maps.Clone(o.Implied)
-	maps.Copy(o.Policy, Choose(r.Policies, kind, o.VirtualHost, o.Name).Arguments(kind, o.Arguments))
 }

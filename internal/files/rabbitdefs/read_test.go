@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"reflect"
 	"slices"
@@ -40,13 +41,24 @@ func asJSON(v any) string {
 	return string(b)
 }
 
+// undeclared returns the arguments that an object has beyond its declaration, once the plan's policies apply.
+func undeclared(p *rabbitdefs.Plan, o rabbitdefs.Object, kind string) rabbitdefs.Arguments {
+	all := rabbitdefs.Arguments{}
+	maps.Copy(all, o.Implied)
+	maps.Copy(all, rabbitdefs.Choose(p.Policies, kind, o.VirtualHost, o.Name).Arguments(kind, o.Arguments))
+	return all
+}
+
 // lines has one for each entry of a plan, sorted.
 func lines(p *rabbitdefs.Plan) (all []string) {
 	for _, name := range p.VirtualHosts {
 		all = append(all, "vhost "+name)
 	}
-	for _, o := range slices.Concat(p.Exchanges, p.Queues) {
-		all = append(all, fmt.Sprint(o.Type, " ", o.VirtualHost, " ", o.Name, " ", asJSON(o.Arguments), " ", asJSON(o.Policy)))
+	for _, x := range p.Exchanges {
+		all = append(all, fmt.Sprint(x.Type, " ", x.VirtualHost, " ", x.Name, " ", asJSON(x.Arguments), " ", asJSON(undeclared(p, x, rabbitdefs.Exchange))))
+	}
+	for _, q := range p.Queues {
+		all = append(all, fmt.Sprint(q.Type, " ", q.VirtualHost, " ", q.Name, " ", asJSON(q.Arguments), " ", asJSON(undeclared(p, q, q.Type))))
 	}
 	for _, one := range p.Policies {
 		all = append(all, fmt.Sprint(one.Kind(), " ", one.VirtualHost, " ", one.Name))
@@ -109,7 +121,7 @@ func TestExportOfOneVirtualHost(t *testing.T) {
 	data := exported(t, "one-vhost.json")
 	for given, want := range map[string]string{"": "shop", "other": "other"} {
 		plan, err := rabbitdefs.Read(bytes.NewReader(data), given)
-		if err != nil || !slices.Equal(plan.VirtualHosts, []string{want}) || len(plan.Queues) != 1 || plan.Queues[0].Policy["x-delivery-limit"] != json.Number("5") {
+		if err != nil || !slices.Equal(plan.VirtualHosts, []string{want}) || len(plan.Queues) != 1 || undeclared(plan, plan.Queues[0], plan.Queues[0].Type)["x-delivery-limit"] != json.Number("5") {
 			t.Errorf("with %q: %+v, %v", given, plan, err)
 		}
 	}
@@ -156,7 +168,7 @@ func TestPolicies(t *testing.T) {
 	} {
 		plan := read(t, fmt.Sprintf(`{"queues":[{"vhost":"/","name":"jobs","arguments":{%s}}],"policies":[%s],
 			"parameters":[{"vhost":"/","component":"operator_policy","name":"o","value":{"pattern":".","definition":{%s}}}]}`, c.arguments, c.policies, c.operator))
-		if got := asJSON(plan.Queues[0].Policy); got != c.want || (plan.Notes == nil) != (c.note == "") || !strings.Contains(asJSON(plan.Notes), c.note) {
+		if got := asJSON(undeclared(plan, plan.Queues[0], plan.Queues[0].Type)); got != c.want || (plan.Notes == nil) != (c.note == "") || !strings.Contains(asJSON(plan.Notes), c.note) {
 			t.Errorf("%s: %s, with the notes %v", name, got, plan.Notes)
 		}
 	}
@@ -171,7 +183,7 @@ func TestDefaultQueueType(t *testing.T) {
 		{`"default_queue_type":"undefined"`, ``, `{}`},
 	} {
 		plan := read(t, fmt.Sprintf(`{"vhosts":[{"name":"/",%s}],"queues":[{"vhost":"/","name":"q","arguments":{%s}}]}`, c.virtualHost, c.arguments))
-		if got := asJSON(plan.Queues[0].Policy); got != c.want {
+		if got := asJSON(undeclared(plan, plan.Queues[0], plan.Queues[0].Type)); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

@@ -157,7 +157,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 }
 
 // notFiles look like paths of this repository, and are none.
-var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/last-backup", "broker/NN_name.go", "log/slog"}
+var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/upgrade-hold", "cluster/last-backup", "broker/NN_name.go", "log/slog"}
 
 // TestNamedFilesExist checks paths in backticks, such as those in the map of docs/internals/architecture.md.
 // They may have wildcards.
@@ -233,6 +233,7 @@ var notOurs = []string{
 	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
 	"fanfold.priority", "fanfold.ttl",
+	"confirms.level", "fanfold.feature.level", // of the protocol between nodes, and of UpdateFeatures
 	"fanfold.id", "fanfold.origin", "fanfold.redriven", "fanfold.schedule", "fanfold.schedule.tick",
 	"aws.message.id", "aws.sender", "aws.trace", "fanfold.body.encoding",
 	"amqp.exchange", "amqp.expiration", "amqp.priority", "amqp.timestamp", "amqp.type", "amqp.types", "fanfold.key",

@@ -98,7 +98,9 @@ func (r *upgradeRig) launch(id int32, level uint16, settings ...string) {
 func (r *upgradeRig) halt(ids ...int32) {
 	for _, id := range ids {
 		r.cancels[id]()
-		<-r.ended[id]
+		if err := <-r.ended[id]; err != nil && !errors.Is(err, context.Canceled) {
+			r.t.Errorf("start node %d: %v", id, err)
+		}
 		if r.serves(id) {
 			r.stop(id)
 		}

@@ -117,12 +117,10 @@ type firstContact struct {
 	refusal atomic.Pointer[error] // why the messages were last given up
 }
 
-// watchFirstContact starts the goroutine that accompanies the first messages.
+// watchFirstContact starts the goroutines that accompany the first messages.
 func (c *Client) watchFirstContact() {
-	c.contact.over.Go(func() {
-		c.awaitContact()
-		c.logOldBroker()
-	})
+	c.contact.over.Go(c.awaitContact)
+	c.contact.over.Go(c.logOldBroker)
 }
 
 // awaitContact fails the waiting messages whenever waiting is of no use. None of them was sent.

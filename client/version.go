@@ -30,7 +30,10 @@ func (c *Client) checkVersion(ctx context.Context, to kmsg.Requestor) error {
 	return err
 }
 
-// logOldBroker is checkVersion for a publisher. It runs in the background, and ends with Close.
+// logOldBroker is checkVersion for a publisher. It runs in the background, and ends with Close at the latest.
+//
+// It starts together with the first message, so it is normally over when that is stored. A later request could be
+// waiting for a node that has gone silent, and would delay the producer's search for the new leaders.
 func (c *Client) logOldBroker() {
 	if err := c.checkVersion(c.producer.Context(), c.producer); errors.Is(err, ErrBrokerTooOld) {
 		c.log.Error("messages are published, but the broker may ignore their options", "cause", err)

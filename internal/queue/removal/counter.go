@@ -111,10 +111,15 @@ func (c Counter) countSubject(ctx, early context.Context, s subject) queuewire.R
 // total adds up the partitions of a subject.
 type total struct {
 	queuewire.Removal
-	ids *limiter.Trial
+	ids  *limiter.Trial
+	jobs int64 // that are unfinished in a queue's partitions so far
 }
 
 func (t *total) add(q question, f *sharehub.Forecast) {
+	if q.Queue != nil {
+		f.Count = min(f.Count, f.Jobs)
+		t.jobs += f.Jobs
+	}
 	for _, claim := range f.Firsts {
 		if t.ids == nil {
 			t.ids = limiter.NewTrial(q.Queue.After.Dedup.Window)
@@ -125,7 +130,8 @@ func (t *total) add(q question, f *sharehub.Forecast) {
 		}
 	}
 	if q.Queue != nil {
-		f.Count = min(f.Count, f.Jobs)
+		// Of two jobs with one id, the one in an earlier partition may lose. So only the sum limits these duplicates.
+		f.Count = min(f.Count, t.jobs-t.Count)
 	}
 	if f.Count == 0 && !f.Unknown {
 		return

@@ -66,6 +66,7 @@ type shareFetchCall struct {
 	fetch         sharehub.Fetch
 	paced         bool // the member has not said that it paces itself
 	reportsStarts bool
+	isolates      bool
 
 	// left is how many things must still happen before the answer is sent: the
 	// acknowledgements of each partition are stored, and there are records or the wait is
@@ -112,6 +113,7 @@ func (c *conn) startShareFetch(k *call, body *wire.Buffer, request []byte) error
 	f.left.Store(1)
 	f.paced = !queuewire.IsSelfPaced(&f.request.UnknownTags)
 	f.reportsStarts = queuewire.IsReportingStarts(&f.request.UnknownTags)
+	f.isolates = queuewire.IsIsolating(&f.request.UnknownTags)
 	opened := f.open()
 	body.Free() // tagged fields are still parts of it
 	switch {
@@ -302,6 +304,7 @@ func (f *shareFetchCall) acquire() {
 		Limits: share.Limits{MaxRecords: int(req.MaxRecords), Exact: req.ShareAcquireMode == acquireRecords, BatchRecords: int(req.BatchSize)},
 	}
 	f.fetch.Limits.ReportsStarts = f.reportsStarts
+	f.fetch.Limits.Worker = share.Worker{Name: f.session.listing.workerName(), Isolates: f.isolates}
 	wait := longestWait
 	if f.paced {
 		var pause time.Duration
@@ -473,7 +476,7 @@ func (f *shareFetchCall) send(w *answerWriter, k *call) error {
 		bytes += f.items[i].taken.Records.Len()
 	}
 	f.conn.sentRecords(k.header.ClientID, bytes)
-	chunks, _, err := f.encoder.Encode(k.header, &f.answer)
+	chunks, err := f.encode(k.header)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -34,6 +35,10 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 			a.Options.Reason = queuewire.ClipReason(string(value[n:]))
 		case queuewire.TagNotStarted:
 			a.Options.NotStarted = true
+		case queuewire.TagInterrupted:
+			a.Options.Interrupted = !slices.Contains(a.Types, share.Renew) // with a renewal it would mean more
+		case queuewire.TagError:
+			a.Options.Error, _, _ = queuewire.CutError(value) // the schema has checked this already
 		case queuewire.TagRan:
 			if !asDuration(value, queuewire.MaxRan, &a.Options.Ran) {
 				wrong = "a record can have run from 0 ms to 400 days"

@@ -17,11 +17,19 @@ type shareListing struct {
 	// all its topics. A fetch that changes neither needs no lock.
 	most    atomic.Int32
 	current atomic.Bool
+	name    atomic.Pointer[string] // in the histories of jobs
 
 	// The session's lock guards the rest.
 	since         int64
 	host, program string // as the request that opened the session told them
 	leaves        map[cluster.TopicID]func()
+}
+
+func (l *shareListing) workerName() string {
+	if name := l.name.Load(); name != nil {
+		return *name
+	}
+	return ""
 }
 
 // unlist takes the member from the register. The caller holds the session's lock.
@@ -55,6 +63,11 @@ func (f *shareFetchCall) list() {
 		Name: strings.Clone(register.CleanName(f.call.header.ClientID)), Prefetch: int(l.most.Load()), Since: l.since,
 		Host: l.host, Program: l.program,
 	}
+	name := member.Label()
+	if member.Host == "" {
+		name += " at " + member.Address
+	}
+	l.name.Store(new(queuewire.ClipMiddle(name, queuewire.MaxWorkerBytes)))
 	leaves, all := map[cluster.TopicID]func(){}, true
 	for i := range f.items {
 		switch it := &f.items[i]; {

@@ -50,7 +50,8 @@ func (l *level10Load) begin(released func(args string) string) {
 	l.setTopicConfig(archiveTopic, "local.retention.ms", "500")
 	l.backups = l.newBackups(l.archive, l.schedules)
 
-	released("queue create " + hooksQueue + " --max-deliveries 100 --push " + l.hooks.URL + " --push-secret-file " + password(l.t, hooksSecret))
+	// A node of release 0.5 that stops during a take leaves the job locked for the push timeout, which is 5 minutes by default.
+	released("queue create " + hooksQueue + " --max-deliveries 100 --push-timeout 10s --push " + l.hooks.URL + " --push-secret-file " + password(l.t, hooksSecret))
 	l.client(l.publish)
 }
 

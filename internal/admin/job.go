@@ -50,6 +50,7 @@ type JobInGroup struct {
 	WaitsFor    string             `json:"waits_for,omitempty"`
 	LastFailure string             `json:"last_failure,omitempty"`
 	DeadLetter  *queuewire.JobName `json:"dead_letter,omitempty"`
+	History     *queuewire.History `json:"history,omitempty"`
 }
 
 // ShownJob is a job in JSON.
@@ -89,7 +90,7 @@ func recordOfJob(j *queuewire.Job) Record {
 func inGroup(s *queuewire.JobState) JobInGroup {
 	return JobInGroup{
 		Group: s.Group, State: s.State.String(), Deliveries: s.Deliveries, Until: s.UntilMillis, Member: s.Member, Worker: jobs.WorkerOf(s),
-		WaitsFor: s.WaitsFor, LastFailure: s.Failure, DeadLetter: s.DeadLetter,
+		WaitsFor: s.WaitsFor, LastFailure: s.Failure, DeadLetter: s.DeadLetter, History: s.History,
 	}
 }
 

@@ -85,6 +85,8 @@ const (
 	Jobs      LeaderCall[JobsRequest, ResultAnswer]      = 200 // the states of some
 	ChangeJob LeaderCall[ChangeJobRequest, ResultAnswer] = 201
 	Due       LeaderCall[ViewRequest, ViewAnswer]        = 202 // View, with the delayed records in the order in which they are due
+	// RestoreHistories gives redriven jobs the histories of their dead letters. It needs feature level 13.
+	RestoreHistories LeaderCall[HistoriesRequest, Done] = 203
 )
 
 // Members asks the coordinator of a share group for them.
@@ -157,4 +159,5 @@ var names = [256]string{
 	Members:             "members",
 	WouldRemove:         "would remove",
 	Due:                 "due",
+	RestoreHistories:    "restore histories",
 }

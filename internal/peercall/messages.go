@@ -1,5 +1,7 @@
 package peercall
 
+import "encoding/binary"
+
 // The requests and answers of each [LeaderCall], and where their fields are on the wire.
 // A field with the name Result is made by [Encode] and read by [Decode].
 
@@ -233,6 +235,8 @@ const (
 	TakeAgain                           // if the lease has jobs already, it gets those
 	TakeOnlyAgain                       // and no others
 	TakeLook                            // see lease.Take
+	TakeIsolates                        // see lease.Take
+	TakeUncounted                       // the caller can read lease.Job.Uncounted, which release 0.5 cannot
 )
 
 // TakeRequest locks jobs for a lease.
@@ -242,18 +246,29 @@ type TakeRequest struct {
 	MaxJobs    int64
 	LockMillis int64 // 0: the group's lock duration
 	Flags      TakeFlags
+	// Release 0.5 ignores these.
+	ID     uint64 // the hash of a lease.TakeID; 0: none
+	Worker string
 }
 
 func (q TakeRequest) pack() frame {
-	return frame{key: q.Key, offset: q.Lease, number: q.MaxJobs, millis: q.LockMillis, body: []byte{byte(q.Flags)}}
+	body := make([]byte, 0, 1+8+len(q.Worker))
+	body = append(body, byte(q.Flags))
+	body = binary.BigEndian.AppendUint64(body, q.ID)
+	body = append(body, q.Worker...)
+	return frame{key: q.Key, offset: q.Lease, number: q.MaxJobs, millis: q.LockMillis, body: body}
 }
 
 func (TakeRequest) unpack(f frame) TakeRequest {
-	var flags TakeFlags
+	q := TakeRequest{Key: f.key, Lease: f.offset, MaxJobs: f.number, LockMillis: f.millis}
 	if len(f.body) > 0 {
-		flags = TakeFlags(f.body[0])
+		q.Flags = TakeFlags(f.body[0])
 	}
-	return TakeRequest{f.key, f.offset, f.number, f.millis, flags}
+	if len(f.body) >= 1+8 {
+		q.ID = binary.BigEndian.Uint64(f.body[1:])
+		q.Worker = string(f.body[1+8:])
+	}
+	return q
 }
 
 // TakeAnswer answers a TakeRequest.
@@ -322,7 +337,9 @@ type SettleRequest struct {
 	Lease        int64
 	Verdict      int8
 	Exact, Late  bool
-	Fingerprints bool  // Jobs begins with those of the receipts
+	HasError     bool // Jobs begins with a queuewire.JobError; only from feature level 13 on
+	Fingerprints bool // then come those of the receipts
+	NotStarted   bool
 	Deliveries   int16 // of the receipts; only with Exact
 	TimeMillis   int64
 	Jobs         []byte // the offsets and the reason, as package lease encodes them
@@ -330,6 +347,7 @@ type SettleRequest struct {
 
 func (q SettleRequest) pack() frame {
 	number := int64(q.Verdict) | when(q.Exact, settleExact|int64(q.Deliveries)<<16) | when(q.Late, settleLate) | when(q.Fingerprints, settleFingerprints)
+	number |= when(q.HasError, settleError) | when(q.NotStarted, settleNotStarted)
 	return frame{key: q.Key, offset: q.Lease, number: number, millis: q.TimeMillis, body: q.Jobs}
 }
 
@@ -337,6 +355,7 @@ func (SettleRequest) unpack(f frame) SettleRequest {
 	return SettleRequest{
 		Key: f.key, Lease: f.offset, Verdict: int8(f.number), Deliveries: int16(f.number >> 16), TimeMillis: f.millis, Jobs: f.body,
 		Exact: f.number&settleExact != 0, Late: f.number&settleLate != 0, Fingerprints: f.number&settleFingerprints != 0,
+		HasError: f.number&settleError != 0, NotStarted: f.number&settleNotStarted != 0,
 	}
 }
 
@@ -344,6 +363,8 @@ const (
 	settleExact = 1 << (8 + iota)
 	settleLate
 	settleFingerprints
+	settleError
+	settleNotStarted
 )
 
 // ResultAnswer answers Settle and Count.

@@ -42,3 +42,13 @@ func (q ChangeJobRequest) pack() frame {
 func (ChangeJobRequest) unpack(f frame) ChangeJobRequest {
 	return ChangeJobRequest{f.key, f.offset, string(f.body), f.number, f.millis}
 }
+
+// HistoriesRequest has the histories of some jobs.
+type HistoriesRequest struct {
+	Key
+	Histories []byte // as package queue encodes them
+}
+
+func (q HistoriesRequest) pack() frame { return frame{key: q.Key, body: q.Histories} }
+
+func (HistoriesRequest) unpack(f frame) HistoriesRequest { return HistoriesRequest{f.key, f.body} }

@@ -173,7 +173,7 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 		return maps.Equal(x.Dynamic, y.Dynamic) && maps.Equal(x.DynamicDefault, y.DynamicDefault) && a.Hold() == b.Hold()
 	}
 	return func(image *cluster.Image) {
-		if last != nil && sameForNode(last, image) {
+		if last != nil && sameForNode(last, image) && recordsAttempts(last) == recordsAttempts(image) {
 			for group := range image.GroupsChangedSince(last) {
 				s.Hub.ReconfigureGroup(group)
 			}
@@ -208,6 +208,7 @@ func (s *Service) Rules(k share.Key) share.Config {
 	c := s.configOf(k)
 	rules := rulesOf(&c, holdsExpiry(s.node.Image(), queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}))
 	rules.BehindAfter = s.behindAfter(k)
+	rules.RecordsAttempts = s.RecordsAttempts()
 	return rules
 }
 

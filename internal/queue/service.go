@@ -132,6 +132,7 @@ func New(cfg Config) *Service {
 	peercall.Rewind.Handle(s.peers, waiting(s, s.answerRewind))
 	peercall.Jobs.Handle(s.peers, waiting(s, s.answerJobs))
 	peercall.ChangeJob.Handle(s.peers, waiting(s, s.answerChangeJob))
+	peercall.RestoreHistories.Handle(s.peers, waiting(s, s.answerRestoreHistories))
 	peercall.Due.Handle(s.peers, waiting(s, s.answerDue))
 	peercall.Members.Handle(s.peers, waiting(s, s.answerMembers))
 	peercall.WouldRemove.Handle(s.peers, waiting(s, s.removals().Answer))

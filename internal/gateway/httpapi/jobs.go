@@ -2,9 +2,12 @@ package httpapi
 
 import (
 	"net/http"
+	"net/url"
+	"strings"
 	"sync"
 
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // messages is an answer with a list of records.
@@ -39,8 +42,36 @@ func (r *request) decodeAcks() ([]string, error) {
 	return body.Ack, err
 }
 
+// The optional headers of a take. They are not in the query, because release 0.5 would refuse them there.
+const (
+	workerHeader    = "Fanfold-Worker"    // the worker's name for histories; it may be percent-encoded
+	isolationHeader = "Fanfold-Isolation" // true: the worker honours run_alone
+	takeIDHeader    = "Fanfold-Take-Id"
+)
+
+// describeWorker adds the headers of a take to it.
+func (r *request) describeWorker(take *queueapi.Take) {
+	header := r.http.Header
+	take.Worker = header.Get(workerHeader)
+	if decoded, err := url.PathUnescape(take.Worker); err == nil {
+		take.Worker = decoded
+	}
+	switch value := header.Get(isolationHeader); strings.ToLower(value) {
+	case "true":
+		take.Isolates = true
+	case "", "false":
+	default:
+		r.fail("the %s header is %.50q; it must be true or false", isolationHeader, value)
+	}
+	var err error
+	if take.ID, err = queueapi.TakeIDOf(r.caller, header.Get(takeIDHeader)); err != nil {
+		r.fail("%v", err)
+	}
+}
+
 func (r *request) take() error {
 	take := queueapi.Take{Max: r.most(1, queueapi.MaxBatch), Wait: r.duration("wait", r.text("wait")), Visibility: r.visibility(r.text("visibility"))}
+	r.describeWorker(&take)
 	if r.wrong != nil {
 		return r.wrong
 	}
@@ -56,7 +87,12 @@ func (r *request) take() error {
 	if err != nil {
 		return err
 	}
-	err = r.answerTake(&takeAnswer{topic: q.Topic, visibility: r.queues.VisibilityOf(q, take), lastFrom: r.queues.LastAttempt(q, jobs), jobs: jobs, acks: acks})
+	answer := takeAnswer{
+		topic: q.Topic, visibility: r.queues.VisibilityOf(q, take), jobs: jobs, acks: acks,
+		outcomes: take.Isolates && r.queues.RecordsAttempts(),
+		isLast:   func(j *queueapi.Job) bool { return r.queues.IsLastAttempt(q, j) },
+	}
+	err = r.answerTake(&answer)
 	// After a failed write the caller cannot have the whole answer, so it has begun no job.
 	if err != nil || http.NewResponseController(r.w).Flush() != nil {
 		r.queues.GiveBack(ctx, q, jobs)
@@ -101,19 +137,27 @@ func (r *request) ack() error {
 func (r *request) nack() error {
 	var body struct {
 		receipts
-		Delay      *string `json:"delay"`
-		Reason     string  `json:"reason"`
-		NotStarted bool    `json:"not_started"`
+		Delay       *string            `json:"delay"`
+		Reason      string             `json:"reason"`
+		NotStarted  bool               `json:"not_started"`
+		Interrupted bool               `json:"interrupted"`
+		Error       queuewire.JobError `json:"error"`
 	}
 	if err := r.decode(&body); err != nil {
 		return err
 	}
-	o := queueapi.Outcome{Verdict: queueapi.Release, Time: r.duration("delay", body.Delay), Reason: body.Reason}
+	o := queueapi.Outcome{Verdict: queueapi.Release, Time: r.duration("delay", body.Delay), Reason: body.Reason, Error: body.Error}
 	switch {
 	case body.NotStarted && (o.Time > 0 || o.Reason != ""):
 		r.fail("a job that was not started is ready again at once: leave out delay and reason")
+	case body.NotStarted && (body.Interrupted || o.Error != queuewire.JobError{}):
+		r.fail("a job that was not started has had no attempt: leave out interrupted and error")
 	case body.NotStarted:
 		o.Verdict = queueapi.Return
+	case body.Interrupted && o.Time > 0:
+		r.fail("an interrupted job is ready again at once: leave out delay, or snooze the job")
+	case body.Interrupted:
+		o.Verdict = queueapi.HandBack
 	case body.Delay != nil && o.Time.Milliseconds() == 0:
 		o.Time = queueapi.NoDelay
 	}
@@ -137,23 +181,43 @@ func (r *request) snooze() error {
 func (r *request) reject() error {
 	var body struct {
 		receipts
-		Reason string `json:"reason"`
+		Reason string             `json:"reason"`
+		Error  queuewire.JobError `json:"error"`
 	}
 	if err := r.decode(&body); err != nil {
 		return err
 	}
-	return r.settle(body.receipts, queueapi.Outcome{Verdict: queueapi.Reject, Reason: body.Reason})
+	return r.settle(body.receipts, queueapi.Outcome{Verdict: queueapi.Reject, Reason: body.Reason, Error: body.Error})
 }
 
 func (r *request) extend() error {
 	var body struct {
 		receipts
 		Visibility *string `json:"visibility"`
+		Started    bool    `json:"started"`
 	}
 	if err := r.decode(&body); err != nil {
 		return err
 	}
-	return r.settle(body.receipts, queueapi.Outcome{Verdict: queueapi.Extend, Time: r.visibility(body.Visibility)})
+	o := queueapi.Outcome{Verdict: queueapi.Extend, Time: r.visibility(body.Visibility)}
+	if body.Started {
+		o.Verdict = queueapi.ExtendStarted
+	}
+	return r.settle(body.receipts, o)
+}
+
+func (r *request) abandon() error {
+	var body struct {
+		Take string `json:"take"`
+	}
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	id, err := queueapi.TakeIDOf(r.caller, body.Take)
+	if err != nil {
+		return err
+	}
+	return r.reply(struct{}{}, r.queues.AbandonTake(r.http.Context(), r.caller, r.queue(), id))
 }
 
 func (r *request) settle(body receipts, o queueapi.Outcome) error {

@@ -41,6 +41,7 @@ var routes = []route{
 	{"POST", "/v1/queues/{name}/snooze", inGroup, maxOtherBody, (*request).snooze},
 	{"POST", "/v1/queues/{name}/reject", inGroup, maxOtherBody, (*request).reject},
 	{"POST", "/v1/queues/{name}/extend", inGroup, maxOtherBody, (*request).extend},
+	{"POST", "/v1/queues/{name}/abandon", inGroup, maxOtherBody, (*request).abandon},
 	{"GET", "/v1/queues/{name}/messages", []string{"group", "state", "max"}, 0, reading((*request).peek)},
 	{"POST", "/v1/queues/{name}/purge", []string{"group", "dead"}, 0, (*request).purge},
 	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key", "from", "republish"}, 0, (*request).redrive},

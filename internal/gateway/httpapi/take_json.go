@@ -38,13 +38,18 @@ func plainAcks(body []byte) (receipts []string, ok bool) {
 type takeAnswer struct {
 	topic      string
 	visibility time.Duration
-	lastFrom   int16 // see queueapi.Service.LastAttempt
+	outcomes   bool // the worker isolates, and the cluster records attempts
+	isLast     func(*queueapi.Job) bool
 	jobs       []queueapi.Job
 	acks       []error
 }
 
 func (a *takeAnswer) appendTo(b []byte) ([]byte, error) {
-	b = append(b, `{"messages":[`...)
+	b = append(b, '{')
+	if a.outcomes {
+		b = append(b, `"outcomes":true,`...)
+	}
+	b = append(b, `"messages":[`...)
 	for i := range a.jobs {
 		b = a.appendJob(separate(b, i), &a.jobs[i])
 	}
@@ -71,8 +76,12 @@ func (a *takeAnswer) appendJob(b []byte, j *queueapi.Job) []byte {
 	b = appendText(b, `{"job":`, queuewire.JobName{Topic: a.topic, Partition: j.Partition, Offset: j.Offset}.String())
 	b = appendText(b, `,"receipt":`, j.Receipt)
 	b = appendNumber(b, `,"deliveries":`, int64(j.Deliveries))
-	if a.lastFrom > 0 && j.Deliveries >= a.lastFrom {
+	b = appendNumber(b, `,"attempt":`, int64(j.Attempt()))
+	if a.isLast(j) {
 		b = append(b, `,"last_attempt":true`...)
+	}
+	if j.Alone {
+		b = append(b, `,"run_alone":true`...)
 	}
 	b = appendNumber(b, `,"visibility_ms":`, a.visibility.Milliseconds())
 	b = appendText(b, `,"topic":`, a.topic)

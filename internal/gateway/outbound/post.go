@@ -19,8 +19,10 @@ const (
 	// idleTimeout is below the 2 s of Gunicorn and the 5 s of Node.js. A request fails if the endpoint closes its connection just then.
 	idleTimeout = 1500 * time.Millisecond
 	// The body of an answer is read within these limits, so that its connection serves again.
-	mostBodyBytes  = 64 << 10
-	bodyTimeout    = time.Second
+	mostBodyBytes = 64 << 10
+	bodyTimeout   = time.Second
+	// bodyStartBytes is the size of Answer.BodyStart.
+	bodyStartBytes = 500
 	mostRetryAfter = time.Hour
 	// mostWholeBytes limits a body that is read to its end.
 	mostWholeBytes = 64 << 20
@@ -30,6 +32,8 @@ const (
 type Answer struct {
 	Status int
 	Header http.Header
+	// BodyStart is the start of the body. With WholeAnswer it is empty for a success.
+	BodyStart string
 }
 
 // RetryAfter returns how long the endpoint asks to wait, up to an hour, or 0.
@@ -87,13 +91,17 @@ func (c *Client) Post(ctx context.Context, endpoint string, header http.Header, 
 	}
 	defer resp.Body.Close()
 	if c.WholeAnswer && resp.StatusCode/100 == 2 && resp.ContentLength != 0 {
-		return Answer{resp.StatusCode, resp.Header}, discardAll(resp.Body, timeout)
+		return Answer{Status: resp.StatusCode, Header: resp.Header}, discardAll(resp.Body, timeout)
 	}
+	a := Answer{Status: resp.StatusCode, Header: resp.Header}
 	if resp.ContentLength != 0 && resp.StatusCode != http.StatusSwitchingProtocols {
 		defer time.AfterFunc(bodyTimeout, cancel).Stop()
-		_, _ = io.CopyN(io.Discard, resp.Body, mostBodyBytes) // the status alone counts
+		// The status alone counts, so errors of reading the body are ignored.
+		start, _ := io.ReadAll(io.LimitReader(resp.Body, bodyStartBytes))
+		a.BodyStart = string(start)
+		_, _ = io.CopyN(io.Discard, resp.Body, mostBodyBytes)
 	}
-	return Answer{resp.StatusCode, resp.Header}, nil
+	return a, nil
 }
 
 func discardAll(body io.Reader, timeout time.Duration) error {

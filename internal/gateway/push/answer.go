@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/outbound"
 	"github.com/fanfold/fanfold/internal/gateway/push/flow"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -32,7 +33,9 @@ func judge(a outbound.Answer, err error) (r Result, text string) {
 		r.Kind = kindOfError(err)
 		text = err.Error()
 	case rejected:
-		return Result{Outcome: queueapi.Outcome{Verdict: queueapi.Reject, Reason: cmp.Or(reason[0], "rejected by the endpoint")}}, text + ", rejected"
+		r.Outcome = queueapi.Outcome{Verdict: queueapi.Reject, Reason: cmp.Or(reason[0], "rejected by the endpoint")}
+		r.Error = errorOf(r.Reason, a)
+		return r, text + ", rejected"
 	case snoozed:
 		if delay, ok := parseSnooze(snooze[0]); ok {
 			r = Result{Outcome: queueapi.Outcome{Verdict: queueapi.Snooze, Time: delay}, RetryAfter: delay}
@@ -52,7 +55,17 @@ func judge(a outbound.Answer, err error) (r Result, text string) {
 	}
 	r.RetryAfter = a.RetryAfter()
 	r.Outcome = queueapi.Outcome{Verdict: queueapi.Release, Time: r.RetryAfter, Reason: "push: " + text}
+	r.Error = errorOf(r.Reason, a)
 	return r, text
+}
+
+// errorOf returns the error for a job's history, with the start of the response body if there is one.
+func errorOf(reason string, a outbound.Answer) queuewire.JobError {
+	body := strings.TrimSpace(a.BodyStart)
+	if body == "" {
+		return queuewire.JobError{}
+	}
+	return queuewire.JobError{Message: reason + "\n" + body}
 }
 
 func kindOfError(err error) flow.Kind {

@@ -169,7 +169,7 @@ func (w *Worker) start(taking, posting context.Context, jobs []heldJob, limits l
 		}
 	}
 	for how, receipts := range skipped {
-		w.tasks.Go(func() { w.finish(posting, receipts, outcomeOf(how), limits) })
+		w.tasks.Go(func() { w.finish(posting, receipts, skipOutcome(how), limits) })
 	}
 	w.giveBack(taking, unneeded)
 }
@@ -204,6 +204,7 @@ func (w *Worker) end(request *flow.Request, r Result) queueapi.Outcome {
 	}
 	o := outcomeOf(how)
 	o.Reason = r.Reason
+	o.Error = r.Error
 	return o
 }
 
@@ -215,6 +216,13 @@ func outcomeOf(w flow.Wait) queueapi.Outcome {
 		return queueapi.Outcome{Verdict: queueapi.Snooze, Time: w.Delay}
 	}
 	return queueapi.Outcome{Verdict: queueapi.Postpone, Time: w.Delay}
+}
+
+// skipOutcome is outcomeOf for jobs that were not posted.
+func skipOutcome(w flow.Wait) queueapi.Outcome {
+	o := outcomeOf(w)
+	o.NotStarted = true
+	return o
 }
 
 // forgetFailures ends the waits that the Worker keeps itself.

@@ -102,7 +102,9 @@ func (j *Job) Told() queuewire.Job {
 	if r := j.Record; r != nil {
 		told.Record = &queuewire.JobRecord{Timestamp: j.Published(), AppendTime: r.Attrs.TimestampType() == 1, Key: r.Key, Value: r.Value}
 		for _, h := range r.Headers {
-			told.Record.Headers = append(told.Record.Headers, queuewire.JobHeader(h))
+			if h.Key != queuewire.DeadHistory {
+				told.Record.Headers = append(told.Record.Headers, queuewire.JobHeader(h))
+			}
 		}
 	}
 	return told

@@ -28,6 +28,7 @@ type Letter struct {
 	// These are empty in dead letters of Kafka and of earlier releases.
 	topicID, timestamp string
 	noCopy             string // why the record could not be copied
+	history            []byte // the value of its header
 
 	job       queuewire.JobName
 	corrected *kgo.Record // what a copy says in place of the job; nil: the same
@@ -55,6 +56,8 @@ func (l *Letter) ReadHeader(name string, value []byte) {
 		l.timestamp = string(value)
 	case queuewire.DeadNoCopy:
 		l.noCopy = string(value)
+	case queuewire.DeadHistory:
+		l.history = value
 	}
 }
 

@@ -114,7 +114,7 @@ func (d *redriving) uninterrupted(ctx context.Context) (context.Context, context
 // bringBack brings the records of dead letters back to their queue in three steps, each of which
 // is stored:
 //
-//  1. the records are in the queue again, but held back for redriveHold;
+//  1. the records are in the queue again, but held back for redriveHold, and get their histories back;
 //  2. the dead letters are removed from their queue;
 //  3. the records are ready.
 //
@@ -140,10 +140,12 @@ func (d *redriving) bringBack(ctx context.Context, letters []Letter) (back, gone
 			units.Plural(int64(len(present)), "job"), units.FormatMillis(redriveHold.Milliseconds()), err)
 	}
 	var returned, oldCopies []Letter
+	past := histories{}
 	for i, l := range present {
 		switch f := failures[i]; {
 		case f == nil:
 			returned = append(returned, l)
+			past.add(&l, l.job)
 			if d.ordered && slices.ContainsFunc(l.original().Headers, marksCopy) {
 				oldCopies = append(oldCopies, l)
 			}
@@ -156,6 +158,7 @@ func (d *redriving) bringBack(ctx context.Context, letters []Letter) (back, gone
 		}
 	}
 	err = cmp.Or(err, ChangeSpans(ctx, d.c, d.queue, jobSpans(oldCopies), queuewire.MoveAhead))
+	err = cmp.Or(err, d.restoreHistories(ctx, past))
 	back, gone, copyErr := d.publishCopies(ctx, log, lost)
 	if err := ChangeSpans(ctx, d.c, d.holder, letterSpans(returned), queuewire.GiveUp); err != nil {
 		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their dead letters are finished with; run this again before: %w",

@@ -19,6 +19,8 @@ type Node interface {
 	States(ctx context.Context, q Queue, partition int32, offsets ...int64) ([]queuewire.JobState, error)
 	// OtherStates returns the states of a job in the other queues of its topic. complete is false if some are left out.
 	OtherStates(ctx context.Context, name queuewire.JobName, group string) (states []queuewire.JobState, complete bool)
+	// RestoreHistories gives redriven jobs of one partition the histories of their dead letters.
+	RestoreHistories(ctx context.Context, q Queue, partition int32, histories []queuewire.RedrivenHistory) error
 	// Index returns the node's index of dead letters.
 	Index() *Index
 	// Later goes on with the caller's work after the call has ended. It does nothing if such work is under way
@@ -66,6 +68,7 @@ func Show(ctx context.Context, n Node, name queuewire.JobName, group string) (*J
 		if state.State == queuewire.Finished {
 			tellDeadFromFinished(ctx, n, Queue{Topic: name.Topic, Group: state.Group}, ToLook, &other)
 		}
+		other.History = nil
 		j.Others = append(j.Others, other.JobState)
 		j.Notes = append(j.Notes, other.Notes...)
 	}
@@ -91,6 +94,9 @@ func lookUp(ctx context.Context, n Node, name queuewire.JobName, group, from str
 	}
 	if j.State == queuewire.Finished {
 		tellDeadFromFinished(ctx, n, Queue{Topic: name.Topic, Group: group}, patience, j)
+	}
+	if j.Letter != nil {
+		j.History = j.Letter.History()
 	}
 	switch {
 	case j.State != queuewire.Finished:

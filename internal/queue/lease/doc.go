@@ -10,6 +10,9 @@
 // cannot touch it. SQS asks for more: see [Take] and [Outcome].
 // Kafka's share consumers use the same share partitions.
 //
+// A take may have an id. A caller that has lost the response abandons the id at any node, and the leaders return the
+// jobs as not started. They store the id with the locks, so that also works after a failover.
+//
 // A gateway whose clients have connections uses a [Holder] instead: one lease for many takes, which the
 // gateway extends. Its jobs need no receipts.
 //

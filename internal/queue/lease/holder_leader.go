@@ -47,7 +47,8 @@ func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req p
 			Member: member, MaxBytes: MaxHeldBytes, Holder: true,
 			Limits: share.Limits{MaxRecords: most, Exact: true, BatchRecords: most, Lock: lock, ReportsStarts: true},
 		}
-		body, jobs, err = l.lockJobs(ctx, p, fetch, head)
+		fetch.Limits.Worker.Name = "an AMQP consumer"
+		body, jobs, err = l.lockJobs(ctx, p, fetch, head, false)
 		p.Took(member, jobs)
 	}
 	if p.HolderHasRoom(jobs < demand.Most); err == nil && jobs == 0 {

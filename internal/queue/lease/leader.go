@@ -105,8 +105,8 @@ func (l *Leases) open(ctx context.Context, k share.Key, r node.Replica) (*shareh
 func (l *Leases) takeOrRefer(ctx context.Context, p *sharehub.Partition, req peercall.TakeRequest) peercall.TakeAnswer {
 	if req.Flags&peercall.TakeAgain != 0 {
 		body := peercall.Success()
-		err := p.LeaseAgain(ctx, memberOf(req.Lease), units.Millis(req.LockMillis), func(h *record.Header, r *record.Record, deliveries int16) {
-			body = appendJob(body, h, r, deliveries)
+		err := p.LeaseAgain(ctx, memberOf(req.Lease), units.Millis(req.LockMillis), func(h *record.Header, r *record.Record, d share.Delivery) {
+			body = appendJob(body, h, r, d)
 		})
 		if err != nil {
 			return peercall.TakeAnswer{Result: peercall.Failure(err)}
@@ -147,15 +147,19 @@ func (l *Leases) takeHere(ctx context.Context, p *sharehub.Partition, req peerca
 	}
 	fetch.Limits.SameKey = req.Flags&peercall.TakeSameKey != 0
 	fetch.Limits.Looks = req.Flags&peercall.TakeLook != 0
-	body, _, err := l.lockJobs(ctx, p, fetch, peercall.Success())
+	fetch.Limits.Worker = share.Worker{
+		Name: queuewire.ClipMiddle(req.Worker, queuewire.MaxWorkerBytes), Isolates: req.Flags&peercall.TakeIsolates != 0, Take: req.ID,
+	}
+	body, _, err := l.lockJobs(ctx, p, fetch, peercall.Success(), req.Flags&peercall.TakeUncounted != 0)
 	if err != nil {
 		return peercall.Failure(err)
 	}
 	return body
 }
 
-// lockJobs appends jobs to head. If there are any, it returns when their locks are stored.
-func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch sharehub.Fetch, head []byte) (body []byte, jobs int, err error) {
+// lockJobs appends jobs to head. If there are any, it returns when their locks are stored. uncounted says that the
+// caller can read Job.Uncounted.
+func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch sharehub.Fetch, head []byte, uncounted bool) (body []byte, jobs int, err error) {
 	member := fetch.Member
 	for {
 		taken, err := p.Lease(ctx, fetch)
@@ -168,7 +172,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 			p.Return(member, taken.Deliveries)
 			return head, 0, nil
 		}
-		a := takeAnswer{deliveries: map[int64]int16{}, body: slices.Clip(head)}
+		a := takeAnswer{deliveries: map[int64]*share.Delivery{}, body: slices.Clip(head), uncounted: uncounted}
 		err = a.read(&taken)
 		l.reading.Release(room)
 		taken.Release()
@@ -220,7 +224,8 @@ func (l *Leases) roomToRead(ctx context.Context, taken *sharehub.Taken) (room in
 
 // takeAnswer turns acquired records into the answer of a take.
 type takeAnswer struct {
-	deliveries map[int64]int16 // the acquired offsets that are not dealt with yet
+	deliveries map[int64]*share.Delivery // the acquired offsets that are not dealt with yet
+	uncounted  bool                      // see lockJobs
 	body       []byte
 	offsets    []int64                 // of the jobs in body
 	begins     []int                   // where each of them begins in body; only kept for listByKey
@@ -232,9 +237,13 @@ type takeAnswer struct {
 var readRooms = sync.Pool{New: func() any { return new([]byte) }}
 
 func (a *takeAnswer) read(taken *sharehub.Taken) error {
-	for _, d := range taken.Deliveries {
+	for i := range taken.Deliveries {
+		d := &taken.Deliveries[i]
+		if !a.uncounted {
+			d.Uncounted = 0
+		}
 		for offset := d.First; offset <= d.Last; offset++ {
-			a.deliveries[offset] = d.Deliveries
+			a.deliveries[offset] = d
 		}
 	}
 	if taken.ByKey != nil {
@@ -301,13 +310,13 @@ func (a *takeAnswer) readBatch(h *record.Header, batch []byte) {
 			return
 		}
 		offset := h.RecordOffset(r)
-		deliveries, acquired := a.deliveries[offset]
+		delivery, acquired := a.deliveries[offset]
 		if !acquired {
 			continue
 		}
 		before := len(a.body)
 		if before <= MaxBytes && !a.full {
-			a.body = appendJob(a.body, h, r, deliveries)
+			a.body = appendJob(a.body, h, r, *delivery)
 		}
 		if a.full = a.full || len(a.body) > MaxBytes && len(a.offsets) > 0; a.full {
 			a.body = a.body[:before]
@@ -332,6 +341,13 @@ func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
 
 // settleHere returns the share.Standing of the lease for each offset of the request.
 func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) (_ []byte, err error) {
+	o := Outcome{Verdict: Verdict(req.Verdict), Time: units.Millis(req.TimeMillis), NotStarted: req.NotStarted}
+	if req.HasError {
+		var ok bool
+		if o.Error, req.Jobs, ok = queuewire.CutError(req.Jobs); !ok {
+			return nil, peercall.ErrMalformed
+		}
+	}
 	var fingerprints []uint64
 	if req.Fingerprints {
 		if fingerprints, req.Jobs, err = cutFingerprints(req.Jobs); err != nil {
@@ -345,13 +361,19 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 	if req.Fingerprints && len(fingerprints) != len(offsets) {
 		return nil, peercall.ErrMalformed
 	}
-	if Verdict(req.Verdict) == endWaits {
+	switch {
+	case o.Verdict == endWaits:
 		return nil, p.EndWaits(ctx)
-	}
-	if len(offsets) == 0 {
+	case o.Verdict == abandonTake:
+		if err := p.AbandonTake(ctx, uint64(req.Lease)); err != nil {
+			return nil, err
+		}
+		return nil, l.confirmLeading(req.Key) // another leader may have served the take
+	case len(offsets) == 0:
 		return nil, p.ReturnLease(ctx, memberOf(req.Lease))
 	}
-	t, options := Outcome{Verdict: Verdict(req.Verdict), Time: time.Duration(req.TimeMillis) * time.Millisecond, Reason: reason}.acknowledgement()
+	o.Reason = reason
+	t, options := o.acknowledgement()
 	var terms share.Terms
 	if req.Exact {
 		terms = share.Terms{Deliveries: req.Deliveries, Late: req.Late, Longest: queuewire.MaxLock}

@@ -85,6 +85,8 @@ func (q Queue) key(partition int32) peercall.Key {
 type Job struct {
 	Receipt    string
 	Deliveries int16 // including this one
+	Uncounted  int8  // the part of Deliveries that does not count towards the delivery limit; 0 for a Holder
+	Alone      bool  // see share.Delivery
 	Partition  int32
 	Offset     int64
 	Timestamp  int64 // in milliseconds since 1970
@@ -92,6 +94,9 @@ type Job struct {
 	Key, Value []byte
 	Headers    []record.RecordHeader
 }
+
+// Attempt returns the number of the attempt as the delivery limit counts it, from 1.
+func (j *Job) Attempt() int { return int(j.Deliveries) - int(j.Uncounted) }
 
 // Limits of a take.
 const (
@@ -134,3 +139,6 @@ func unavailable(doing string, why error) error {
 }
 
 func isNoQueue(err error) bool { return errors.Is(err, kerr.GroupIDNotFound) }
+
+// IsAbandoned reports whether a take has failed because its id was abandoned.
+func IsAbandoned(err error) bool { return errors.Is(err, kerr.OperationNotAttempted) }

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Verdict is what a caller does with a job that it has. The numbers are sent between nodes.
@@ -24,17 +26,19 @@ const (
 	Return  Verdict = 5 // the work has not begun, so the delivery does not count
 
 	Snooze Verdict = 7 // it comes again after a time, and the delivery does not count
-	// ExtendStarted is a Holder's Extend for a job on which the work has begun. Its running time counts from the first one.
+	// ExtendStarted is an Extend that reports the start of the work on a Holder's job, or on a job that runs alone.
+	// The running time of such a job counts from the first one.
 	ExtendStarted Verdict = 8
 
-	// These are for the jobs of a worker that stops in an orderly way, and cannot say which ones it has begun.
+	// These are for the jobs of a worker that stops in an orderly way.
 	// The delivery counts only for share.MaxInterruptions.
 	Interrupt Verdict = 10 // it has probably run, so it waits as after a failure
-	HandBack  Verdict = 11 // it has probably waited in the worker, so it is ready at once
+	HandBack  Verdict = 11 // it is ready at once
 	Abandon   Verdict = 12 // it may still run, so it stays locked for a time
 
-	Postpone Verdict = 13 // a Snooze after which the job has its old place in the queue
-	endWaits Verdict = 14 // for no job: see EndWaits
+	Postpone    Verdict = 13 // a Snooze after which the job has its old place in the queue
+	endWaits    Verdict = 14 // for no job: see EndWaits
+	abandonTake Verdict = 15 // for the jobs of a take, whose id is sent in place of the lease: see AbandonTake
 )
 
 // Extends reports whether the caller keeps the job.
@@ -51,6 +55,10 @@ type Outcome struct {
 	Time time.Duration
 	// Reason is the text of the dead letter, after a Reject or after the Release of the last delivery.
 	Reason string
+	// Error has the details for the job's history. It must be clipped, and empty while a leader may run release 0.5.
+	Error queuewire.JobError
+	// NotStarted keeps a Snooze or Postpone out of the history, because the job has not run.
+	NotStarted bool
 	// Exact makes a receipt count only for its own delivery, limits a lease to 12 hours in all, and tells
 	// [ErrFinished] from [ErrEnded].
 	Exact bool
@@ -68,23 +76,23 @@ func (o Outcome) acknowledgement() (share.Type, share.Options) {
 	case Ack:
 		return share.Accept, share.Options{}
 	case Release:
-		return share.Release, share.Options{Delay: o.Time, Reason: o.Reason}
+		return share.Release, share.Options{Delay: o.Time, Reason: o.Reason, Error: o.Error}
 	case Reject:
-		return share.Reject, share.Options{Reason: o.Reason}
+		return share.Reject, share.Options{Reason: o.Reason, Error: o.Error}
 	case Interrupt:
 		return share.Release, share.Options{Interrupted: true}
 	case HandBack:
-		return share.Release, share.Options{Interrupted: true, Delay: share.None}
+		return share.Release, share.Options{Interrupted: true, Delay: share.None, Reason: o.Reason, Error: o.Error}
 	case Extend:
 		return share.Renew, share.Options{Lock: o.Time}
 	case ExtendStarted:
 		return share.Renew, share.Options{Lock: o.Time, Ran: time.Nanosecond}
 	case Abandon:
 		return share.Renew, share.Options{Lock: o.Time, Interrupted: true}
-	case Postpone:
-		return share.Snooze, share.Options{Delay: o.Time, InPlace: true, Refused: true, Reason: o.Reason}
-	case Snooze:
-		return share.Snooze, share.Options{Delay: o.Time, Refused: true, Reason: o.Reason}
+	case Snooze, Postpone:
+		return share.Snooze, share.Options{
+			Delay: o.Time, InPlace: o.Verdict == Postpone, Refused: true, Reason: o.Reason, Error: o.Error, NotStarted: o.NotStarted,
+		}
 	}
 	return share.Release, share.Options{NotStarted: true}
 }
@@ -135,17 +143,45 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 
 // EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry. It asks each leader once.
 func (l *Leases) EndWaits(ctx context.Context, q Queue) error {
+	return l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: int8(endWaits)})
+}
+
+// AbandonTake returns the jobs of the take with an id as not started, and ends that take if it is still under way.
+// It asks each leader once, and may be repeated.
+func (l *Leases) AbandonTake(ctx context.Context, q Queue, id TakeID) error {
+	key, err := l.receiptKey(ctx)
+	if err != nil {
+		return err
+	}
+	err = l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: int8(abandonTake), Lease: int64(id.hash(key, q))})
+	if err != nil {
+		return unavailable("abandon the take", err)
+	}
+	return nil
+}
+
+// toldTogether is how many partitions tellLeaders asks at a time.
+const toldTogether = 32
+
+// tellLeaders sends a request without jobs to all partitions of a queue.
+func (l *Leases) tellLeaders(ctx context.Context, q Queue, req peercall.SettleRequest) error {
+	req.Jobs = settleBody(nil, "")
 	errs := make([]error, len(q.Topic.Partitions))
-	for i := range errs {
-		req := peercall.SettleRequest{Key: q.key(int32(i)), Verdict: int8(endWaits), Jobs: settleBody(nil, "")}
-		answer, err := peercall.Settle.AwaitOnce(ctx, l.Peers, attemptWithin, req, nil)
-		if err == nil {
-			_, err = peercall.Decode(answer.Result)
-		}
-		if !isNoQueue(err) {
-			errs[i] = err
+	calls := make([]func(), len(errs))
+	for i := range calls {
+		own := req
+		own.Key = q.key(int32(i))
+		calls[i] = func() {
+			answer, err := peercall.Settle.AwaitOnce(ctx, l.Peers, attemptWithin, own, nil)
+			if err == nil {
+				_, err = peercall.Decode(answer.Result)
+			}
+			if !isNoQueue(err) {
+				errs[i] = err
+			}
 		}
 	}
+	wait.Parallel(calls, toldTogether)
 	return cmp.Or(errs...)
 }
 
@@ -180,10 +216,14 @@ func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
 func (l *Leases) settleLease(ctx context.Context, key peercall.Key, of receipt, offsets []int64, fingerprints []uint64, o Outcome) []error {
 	req := peercall.SettleRequest{
 		Key: key, Lease: of.lease, Verdict: int8(o.Verdict), Exact: o.Exact, Late: o.Late, Deliveries: of.deliveries,
-		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason),
+		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason), NotStarted: o.NotStarted,
 	}
 	if o.Late && slices.Max(fingerprints) != 0 { // receipts of version 1 have none
 		req.Fingerprints, req.Jobs = true, append(appendFingerprints(nil, fingerprints), req.Jobs...)
+	}
+	if o.Error != (queuewire.JobError{}) {
+		req.HasError = true
+		req.Jobs = append(queuewire.AppendError(nil, o.Error), req.Jobs...)
 	}
 	ended, end := error(ErrEnded), time.Now().Add(callWithin)
 	for failures := 0; ; failures++ {
@@ -218,7 +258,7 @@ func (l *Leases) settleLease(ctx context.Context, key peercall.Key, of receipt, 
 			return slices.Repeat([]error{err}, len(offsets))
 		}
 		failure := unavailable("it is not known whether this was stored", err)
-		if !errors.Is(err, peercall.ErrNotDone) && o.Verdict != Extend {
+		if !errors.Is(err, peercall.ErrNotDone) && !o.Verdict.Extends() {
 			ended = failure // this attempt may be what has ended the lease
 		}
 		if time.Now().After(end) || !peercall.PauseAfter(ctx, failures) {

@@ -30,13 +30,35 @@ type Take struct {
 	// Look is for a caller that starts none of the jobs, and snoozes or returns each at once. They count neither for the
 	// queue's rate and concurrency, nor as deliveries.
 	Look bool
-	// Insist repeats the return of jobs whose answer was lost. It is for a long Visibility.
+	// Insist is for a long Visibility. The take repeats the return of jobs whose answer was lost. If its context ends,
+	// it waits for the leader's answer and gives those jobs back before it returns, because the node may be about to stop.
 	Insist bool
 	// Mark says who takes. The lease of an Attempt has none, because another program may repeat it.
 	Mark Mark
+	// Worker names the caller in the histories of its jobs.
+	Worker string
+	// Isolates says that the caller honours Job.Alone.
+	Isolates bool
+	// ID, if it is not zero, lets a caller that has lost the response abandon the take.
+	ID TakeID
 	// Turn, if it is not nil, is called before each question to a leader, and end after the answer. So a caller can
 	// have memory for the answer, without holding any while it waits for jobs.
 	Turn func(context.Context) (end func(), _ error)
+}
+
+// TakeID is the id that a caller has given a take.
+type TakeID struct {
+	User string // no other user can abandon the take
+	Text string
+}
+
+// hash returns the id as leaders know it. It is 0 only for the zero id.
+func (id TakeID) hash(key string, q Queue) uint64 {
+	if id.Text == "" {
+		return 0
+	}
+	mac := sign(key, q.Group, []byte("take "+id.User+"\x00"+id.Text+"\x00"))
+	return max(binary.BigEndian.Uint64(mac[:]), 1)
 }
 
 // taking is one call of Take.
@@ -45,6 +67,7 @@ type taking struct {
 	Take
 	queue     Queue
 	key       string // for receipts
+	id        uint64 // the hash of ID
 	allLocked bool   // a leader has said so
 }
 
@@ -56,7 +79,7 @@ func (l *Leases) Take(ctx context.Context, q Queue, take Take) ([]Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := taking{Leases: l, Take: take, queue: q, key: key}
+	t := taking{Leases: l, Take: take, queue: q, key: key, id: take.ID.hash(key, q)}
 	for i := 0; take.Attempt != "" && len(q.Topic.Partitions) > 1 && i < len(q.Topic.Partitions); i++ {
 		if jobs, _ := t.ask(ctx, int32(i), peercall.TakeOnlyAgain); len(jobs) > 0 { // a partition that fails is asked again below
 			return jobs, nil
@@ -66,7 +89,7 @@ func (l *Leases) Take(ctx context.Context, q Queue, take Take) ([]Job, error) {
 	if len(jobs) == 0 && err == nil && t.allLocked && take.Wait == 0 {
 		return nil, ErrAllLocked
 	}
-	if len(jobs) > 0 || isNoQueue(err) || ctx.Err() != nil || !time.Now().Before(end) {
+	if len(jobs) > 0 || endsTake(err) || ctx.Err() != nil || !time.Now().Before(end) {
 		return jobs, err
 	}
 	reached := err == nil
@@ -96,11 +119,14 @@ func (t *taking) wait(ctx context.Context, end time.Time) ([]Job, error) {
 		if isNoQueue(err) { // the group may just not have begun with a new partition
 			jobs, err = t.fromAny(ctx)
 		}
-		if len(jobs) > 0 || isNoQueue(err) {
+		if len(jobs) > 0 || endsTake(err) {
 			return jobs, err
 		}
 	}
 }
+
+// endsTake reports whether waiting cannot cure an error.
+func endsTake(err error) bool { return isNoQueue(err) || IsAbandoned(err) }
 
 // fromAny asks one partition after the other until one has jobs. It fails only if none has answered.
 func (t *taking) fromAny(ctx context.Context) ([]Job, error) {
@@ -121,6 +147,8 @@ func (t *taking) fromAny(ctx context.Context) ([]Job, error) {
 			return jobs, nil
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
+		case IsAbandoned(err):
+			return nil, err
 		case err == nil:
 			failure = nil
 		case failure != nil && !isNoQueue(err):
@@ -166,15 +194,7 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 		defer end()
 	}
 	key, lease := t.queue.key(partition), t.Mark.newLease()
-	if t.SameKey {
-		flags |= peercall.TakeSameKey
-	}
-	if t.Thorough {
-		flags |= peercall.TakeThorough
-	}
-	if t.Look {
-		flags |= peercall.TakeLook
-	}
+	flags |= t.flags()
 	giveBack := func() {
 		t.returnLease(key, lease)
 		if t.Insist {
@@ -186,8 +206,14 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 		lease = int64(binary.BigEndian.Uint64(mac[:]) >> 1)
 		flags, giveBack = flags|peercall.TakeAgain, func() {}
 	}
-	req := peercall.TakeRequest{Key: key, Lease: lease, MaxJobs: int64(t.Max), LockMillis: t.Visibility.Milliseconds(), Flags: flags}
-	answer, err := peercall.Take.AwaitOnce(ctx, t.Peers, attemptWithin, req, giveBack)
+	req := peercall.TakeRequest{
+		Key: key, Lease: lease, MaxJobs: int64(t.Max), LockMillis: t.Visibility.Milliseconds(), Flags: flags, Worker: t.Worker, ID: t.id,
+	}
+	awaiting := ctx
+	if t.Insist {
+		awaiting = context.WithoutCancel(ctx)
+	}
+	answer, err := peercall.Take.AwaitOnce(awaiting, t.Peers, attemptWithin, req, giveBack)
 	if t.Insist && errors.Is(err, peercall.ErrNoAnswer) { // the answer may never come
 		t.returnLater(key, lease)
 	}
@@ -208,10 +234,13 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 	if err == nil && len(jobs) > 0 {
 		err = ctx.Err()
 	}
-	if err != nil {
-		if !isNoQueue(err) {
-			giveBack()
+	if err != nil && !endsTake(err) {
+		if t.Insist && ctx.Err() != nil {
+			<-t.returnLease(key, lease)
 		}
+		giveBack()
+	}
+	if err != nil {
 		return nil, err
 	}
 	if t.SameKey && t.Attempt != "" { // a repeated attempt gets them by offset
@@ -219,6 +248,24 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 	}
 	t.addReceipts(jobs, partition, lease)
 	return jobs, nil
+}
+
+// flags returns the flags that all requests of the take have.
+func (t *taking) flags() peercall.TakeFlags {
+	flags := peercall.TakeUncounted
+	if t.SameKey {
+		flags |= peercall.TakeSameKey
+	}
+	if t.Thorough {
+		flags |= peercall.TakeThorough
+	}
+	if t.Look {
+		flags |= peercall.TakeLook
+	}
+	if t.Isolates {
+		flags |= peercall.TakeIsolates
+	}
+	return flags
 }
 
 // groupByKey moves each job behind the previous one with its key.
@@ -241,11 +288,12 @@ func (t *taking) addReceipts(jobs []Job, partition int32, lease int64) {
 }
 
 // returnLease gives back the jobs of a lease that no caller has got, if there are any. It does not
-// wait. If it fails, their locks run out.
-func (l *Leases) returnLease(key peercall.Key, lease int64) {
+// wait; over is closed when the call has ended. If it fails, their locks run out.
+func (l *Leases) returnLease(key peercall.Key, lease int64) (over <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(l.Host.UntilStop(), callWithin)
 	req := peercall.SettleRequest{Key: key, Lease: lease, Jobs: settleBody(nil, "")}
 	peercall.Settle.Ask(ctx, l.Peers, req, func(peercall.ResultAnswer, error) { cancel() })
+	return ctx.Done()
 }
 
 // returnLater repeats returnLease for a minute. A leader that has stood still may see the first one before the take.

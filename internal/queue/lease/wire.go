@@ -6,28 +6,56 @@ import (
 
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // The bodies of the calls. docs/internals/peer-protocol.md describes them.
 
-// appendJob appends a record to the answer of a take.
-func appendJob(b []byte, h *record.Header, r *record.Record, deliveries int16) []byte {
+// The flags of a job in the answer of a take. Release 0.5 knows only the first, and so is sent no others.
+const (
+	jobAppendTime = 1 << iota
+	jobAlone
+	jobUncounted // a byte with Job.Uncounted follows
+)
+
+// appendJob appends a record to the answer of a take. It leaves out the history of a dead letter, which is not
+// a header of the job: push would forward it, and workers would copy it into new jobs.
+func appendJob(b []byte, h *record.Header, r *record.Record, d share.Delivery) []byte {
 	b = binary.AppendVarint(binary.AppendVarint(b, h.RecordOffset(r)), h.RecordTimestamp(r))
-	b = append(binary.BigEndian.AppendUint16(b, uint16(deliveries)), byteOf(h.TimestampType() == record.LogAppendTime))
-	b = binary.AppendUvarint(appendBytes(appendBytes(b, r.Key), r.Value), uint64(len(r.Headers)))
-	for _, header := range r.Headers {
+	b = binary.BigEndian.AppendUint16(b, uint16(d.Deliveries))
+	flags := byteOf(h.TimestampType() == record.LogAppendTime)*jobAppendTime | byteOf(d.Alone)*jobAlone
+	if d.Uncounted == 0 {
+		b = append(b, flags)
+	} else {
+		b = append(b, flags|jobUncounted, byte(d.Uncounted))
+	}
+	headers := r.Headers
+	if slices.ContainsFunc(headers, isHistory) {
+		headers = slices.DeleteFunc(slices.Clone(headers), isHistory)
+	}
+	b = binary.AppendUvarint(appendBytes(appendBytes(b, r.Key), r.Value), uint64(len(headers)))
+	for _, header := range headers {
 		b = appendBytes(appendBytes(b, header.Key), header.Value)
 	}
 	return b
 }
+
+func isHistory(h record.RecordHeader) bool { return string(h.Key) == queuewire.DeadHistory }
 
 // parseJobs reads the answer of a take. The jobs share its memory.
 func parseJobs(b []byte) ([]Job, error) {
 	var jobs []Job
 	r := binread.Reader{Rest: b, Short: peercall.ErrMalformed}
 	for len(r.Rest) > 0 {
-		j := Job{Offset: r.Varint(), Timestamp: r.Varint(), Deliveries: int16(r.Uint16()), AppendTime: r.Uint8() == 1}
+		j := Job{Offset: r.Varint(), Timestamp: r.Varint(), Deliveries: int16(r.Uint16())}
+		flags := r.Uint8()
+		j.AppendTime = flags&jobAppendTime != 0
+		j.Alone = flags&jobAlone != 0
+		if flags&jobUncounted != 0 {
+			j.Uncounted = int8(r.Uint8())
+		}
 		j.Key, j.Value = readBytes(&r), readBytes(&r)
 		headers := r.Bound(r.Uvarint(), 2)
 		j.Headers = slices.Grow(j.Headers, headers)

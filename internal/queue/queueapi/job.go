@@ -153,3 +153,12 @@ func jobError(err error, name queuewire.JobName) error {
 	}
 	return classify(err, Unavailable)
 }
+
+// RestoreHistories needs no check of its own: a redrive calls it for the jobs that it was just allowed to bring back.
+func (v *callerView) RestoreHistories(ctx context.Context, q Queue, partition int32, histories []queuewire.RedrivenHistory) error {
+	e := v.s.Definitions().Queue(q)
+	if !e.Works() {
+		return told(noQueue(q))
+	}
+	return told(inner(v.s).RestoreHistories(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, histories))
+}

@@ -112,6 +112,8 @@ func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job
 		return nil, nil
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return nil, noQueue(q)
+	case lease.IsAbandoned(err):
+		return nil, classify(err, Conflict)
 	case err != nil && s.open.Err() != nil:
 		return nil, nil
 	case len(jobs) == 0:
@@ -169,9 +171,9 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	err := CheckBatch(len(receipts), "receipts")
 	switch {
 	case err != nil:
-	case o.Verdict == Extend && o.Time == StayVisible:
+	case o.Verdict.Extends() && o.Time == StayVisible:
 		o.Verdict, o.Time = Release, NoDelay
-	case o.Verdict == Extend:
+	case o.Verdict.Extends():
 		err = checkVisibility(o.Time)
 	case o.Time < NoDelay || o.Time > MaxDelay:
 		err = errDelay
@@ -187,8 +189,7 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	if err != nil {
 		return nil, err
 	}
-	o.Reason = queuewire.ClipReason(o.Reason)
-	errs := s.settleAs(ctx, c, q, from, receipts, o)
+	errs := s.settleAs(ctx, c, q, from, receipts, s.clipOutcome(o))
 	for i := range errs {
 		errs[i] = classify(errs[i], Unavailable)
 	}

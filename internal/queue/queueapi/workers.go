@@ -68,7 +68,9 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 	if e := s.Definitions().Queue(q); e.Works() && e.Closing && !e.Sealed { // it is about to be deleted as unused
 		err = s.Keep(ctx, e)
 	}
-	if take.Mark = who.Mark(); err == nil {
+	take.Mark = who.Mark()
+	take.Worker = workerName(take.Worker, who)
+	if err == nil {
 		jobs, err = inner(s).Leases.Take(ctx, from, take)
 	}
 	if len(jobs) == 0 {
@@ -82,7 +84,7 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 // settleAs is Leases.Settle for such a caller.
 func (s *Service) settleAs(ctx context.Context, c Caller, q Queue, from lease.Queue, receipts []string, o Outcome) []error {
 	var holds time.Duration
-	if o.Verdict == Extend {
+	if o.Verdict.Extends() {
 		holds = s.lockOf(q, o.Time)
 	}
 	visit, _ := s.visit(c, from, 0)
@@ -96,21 +98,6 @@ func (s *Service) VisibilityOf(q Queue, take Take) time.Duration {
 		return 0
 	}
 	return s.lockOf(q, take.Visibility)
-}
-
-// leastIsolated is the lowest limit of deliveries with which a last attempt runs alone.
-const leastIsolated = 3
-
-// LastAttempt returns the number of deliveries from which one of these jobs may be on its last attempt, or 0.
-// If a worker ran several of those at once, one that crashes it would make dead letters of all.
-func (s *Service) LastAttempt(q Queue, jobs []Job) int16 {
-	if !slices.ContainsFunc(jobs, func(j Job) bool { return j.Deliveries >= leastIsolated }) {
-		return 0
-	}
-	if limit := s.Config(q).DeliveryCountLimit; limit >= leastIsolated {
-		return int16(limit)
-	}
-	return 0
 }
 
 // lockOf returns how long a lease lasts for which a caller has named a time, or 0.

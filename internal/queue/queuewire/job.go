@@ -130,6 +130,8 @@ type JobState struct {
 	InTransaction bool `json:"in_transaction,omitempty"`
 	// DeadLetter is where its dead letter is. It is nil while that is being written.
 	DeadLetter *JobName `json:"dead_letter,omitempty"`
+	// History is only set for a job that was asked for by its name, and has had attempts. A finished job has none.
+	History *History `json:"history,omitempty"`
 }
 
 // Job is a job with its state.

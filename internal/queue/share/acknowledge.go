@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 
@@ -40,10 +41,12 @@ type Options struct {
 	Delay  time.Duration // for Release: how long the record is held back; 0: the group's backoff
 	Lock   time.Duration // for Renew: the new duration of the lock; 0: the group's
 	Reason string        // for Reject and Release: why the delivery has failed
-	// NotStarted is for Release: the member has not begun the work. The delivery does not count,
-	// and the record is not held back.
+	// Error has the details of the failure, for the history. It must be clipped. Reason stands in for a missing message.
+	Error queuewire.JobError
+	// NotStarted says that the member has not begun the work. After a Release, the delivery does not count, and the
+	// record is not held back. A Snooze is left out of the history.
 	NotStarted bool
-	// Interrupted is for Release: the worker has stopped in an orderly way (interruptions.go). With the delay
+	// Interrupted is for Release: the worker has stopped in an orderly way (outcomes.go). With the delay
 	// None, the record keeps its place. With Renew, the record stays locked, because the work may go on.
 	Interrupted bool
 	// InPlace is for Snooze: the record does not go behind those that wait.
@@ -216,18 +219,17 @@ func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 	if t == Renew && o.Lock == None {
 		t, o = Release, &Options{Delay: None}
 	}
-	if t == Release && o.Interrupted {
-		p.interrupt(first, last, o)
-		return
-	}
-	if t == Release && o.NotStarted {
+	outcome := outcomeOf(t, o)
+	switch outcome {
+	case queuewire.OutcomeInterrupted, queuewire.OutcomeNotStarted:
 		p.counters.Returned += last - first + 1
-	} else {
+	case queuewire.OutcomeSnoozed:
+		p.counters.Snoozes += last - first + 1
+		p.runs.at(first).owner.service.began = p.now // the next job of its prefetch begins now
+	default:
 		p.count(first, last, t)
 	}
 	switch t {
-	case Accept, Gap:
-		p.change(first, last, (*run).finish)
 	case AcceptIn:
 		p.acceptIn(first, last, o.Transaction)
 	case Renew:
@@ -235,15 +237,30 @@ func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 		lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
 		p.change(first, last, func(r *run) { r.lock, r.lockStored, r.renewed = lock, true, true })
 		if o.Interrupted {
-			p.change(first, last, (*run).noteInterruption)
+			p.interruptLocked(first, last, o)
 		}
-	case Reject:
-		p.giveUp(first, last, Rejected, o.Reason)
-	case Release:
-		p.release(first, last, o)
-	case Snooze:
-		p.snooze(first, last, o)
+	default:
+		p.endAttempt(first, last, outcome, o)
 	}
+}
+
+// outcomeOf returns the outcome that an acknowledgement reports.
+func outcomeOf(t Type, o *Options) queuewire.Outcome {
+	switch {
+	case t == Accept, t == Gap:
+		return queuewire.OutcomeSucceeded
+	case t == Reject:
+		return queuewire.OutcomeRejected
+	case t == Snooze:
+		return queuewire.OutcomeSnoozed
+	case t != Release:
+		return queuewire.OutcomeRunning
+	case o.Interrupted:
+		return queuewire.OutcomeInterrupted
+	case o.NotStarted:
+		return queuewire.OutcomeNotStarted
+	}
+	return queuewire.OutcomeFailed
 }
 
 // storeLocks adds the locks of the acquired records from first to last to the next write.
@@ -289,57 +306,11 @@ func (p *Partition) awaitAll(token any) (done bool) {
 	return false
 }
 
-// release makes acquired records available again. Records that were delivered too often are
-// given up.
-func (p *Partition) release(first, last int64, o *Options) {
-	p.released = p.round
-	for offset := first; offset <= last; {
-		r := p.runs.at(offset)
-		end, expired := min(r.last, last), r.expired
-		switch {
-		case offset < p.logStart:
-			end = min(end, p.logStart-1)
-			p.change(offset, end, (*run).finish)
-		case o.NotStarted:
-			p.change(offset, end, func(r *run) {
-				r.end(Available)
-				r.deliveries--
-			})
-		case p.usedUp(r) && !p.cfg.LimitAtTake:
-			p.giveUp(offset, end, DeliveryLimitReached, o.Reason)
-		default:
-			wait := o.Delay
-			if wait == 0 && p.cfg.Backoff != nil {
-				wait = p.cfg.Backoff(max(r.suspicion(), 1))
-			}
-			reason := p.failureOf(o.Reason)
-			behind, since, together := p.goesBehind(r), r.since, r.owner.records > 1
-			p.change(offset, end, func(r *run) {
-				r.end(Available)
-				r.notBefore, r.reason = p.heldFor(wait), reason
-			})
-			if behind && (!o.Interrupted || o.Delay != None) {
-				p.putBehind(offset, end, since, together)
-			}
-		}
-		if expired {
-			p.expire(span{offset, end})
-		}
-		offset = end + 1
-	}
-}
-
-// usedUp reports whether the records of a run have had all their deliveries.
-func (p *Partition) usedUp(r *run) bool {
-	return p.cfg.DeliveryLimit > 0 && (r.attempts() >= p.cfg.DeliveryLimit || r.interruptions >= MaxInterruptions)
-}
-
-// Leave releases everything that a member has acquired, because its session ended. This
-// counts as a failed delivery of each record.
+// Leave ends the deliveries of a member whose session has ended, as those of a lost worker.
 func (p *Partition) Leave(now time.Time, member string) {
 	p.Tick(now)
 	for _, s := range p.owners[holder{member: member}].spans() {
-		p.abandon(p.runs.at(s.first), &p.counters.Left)
+		p.abandon(p.runs.at(s.first), &p.counters.Left, sessionEndedText)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 
@@ -76,6 +75,8 @@ type Limits struct {
 	Prefetches bool
 	// ReportsStarts says that the running time of the records begins when the member says so (Options.Ran).
 	ReportsStarts bool
+	// Worker describes the program behind the member.
+	Worker Worker
 	// Looks says that the member only looks at the records (looks.go).
 	Looks bool
 	// BatchRecords is the preferred size of a Delivery. A Delivery ends with the first record batch
@@ -102,6 +103,13 @@ type Limits struct {
 type Delivery struct {
 	First, Last int64
 	Deliveries  int16 // the delivery count, including this delivery
+	Uncounted   int8  // the part of Deliveries that does not count towards the delivery limit
+	Alone       bool  // the worker must run the record alone (isolation.go)
+}
+
+// continues reports whether d can be joined to the delivery before it.
+func (d *Delivery) continues(before *Delivery) bool {
+	return before.Last+1 == d.First && before.Deliveries == d.Deliveries && before.Uncounted == d.Uncounted && !before.Alone && !d.Alone
 }
 
 // Next returns the offsets that the caller should read from the log for Acquire. first is the first
@@ -162,6 +170,7 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 		p: p, read: read, limits: l, seen: math.MaxInt64,
 		owner: p.owner(holder{member: member}), room: int64(p.cfg.MaxAcquired) - p.counts[Acquired],
 	}
+	a.owner.worker = l.Worker
 	if l.Looks {
 		a.owner.looks = true
 		a.limits.Lock = lookLock
@@ -211,7 +220,7 @@ type acquisition struct {
 	room   int64 // how many more records may be acquired
 
 	taken int64
-	alone bool // a record that failed before was taken, so no others are added (see isolated)
+	alone bool // a record that failed before was taken, so no others are added (see mostTogether)
 	out   []Delivery
 	ended bool // the last Delivery has reached Limits.BatchRecords
 }
@@ -255,8 +264,7 @@ func (a *acquisition) sort() {
 	slices.SortFunc(a.out, func(d, e Delivery) int { return cmp.Compare(d.First, e.First) })
 	joined := a.out[:0]
 	for _, d := range a.out {
-		if n := len(joined) - 1; n >= 0 && joined[n].Last+1 == d.First && joined[n].Deliveries == d.Deliveries &&
-			d.First-joined[n].First < int64(a.limits.BatchRecords) {
+		if n := len(joined) - 1; n >= 0 && d.continues(&joined[n]) && d.First-joined[n].First < int64(a.limits.BatchRecords) {
 			joined[n].Last = d.Last
 		} else {
 			joined = append(joined, d)
@@ -307,11 +315,7 @@ func (a *acquisition) extend(offset, last int64) {
 // many of them it has dealt with.
 func (a *acquisition) take(r *run, first, last int64) int64 {
 	if a.p.cfg.LimitAtTake && a.p.usedUp(r) {
-		reason := ""
-		if r.reason == queuewire.RanTooLong { // no worker could say that
-			reason = r.reason
-		}
-		a.p.giveUp(first, last, DeliveryLimitReached, reason)
+		a.p.giveUp(first, last, DeliveryLimitReached, r.reason)
 		return last - first + 1
 	}
 	if a.limits.SameKey && a.p.order != nil {
@@ -326,7 +330,7 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	if a.limits.Exact {
 		n = min(n, int64(a.limits.MaxRecords)-a.taken)
 	}
-	most := a.p.isolated(r)
+	most := a.p.mostTogether(r, &a.owner.worker)
 	if most > 0 && a.taken > 0 {
 		a.alone = true
 		return 0 // leave it for the next fetch, which gets it alone
@@ -337,21 +341,23 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	a.alone = most > 0
 	last = first + n - 1
 	count := min(r.deliveries, maxDeliveries-1) + 1
+	d := Delivery{First: first, Last: last, Deliveries: count, Uncounted: r.interruptions, Alone: a.p.runsAlone(r, &a.owner.worker)}
 	a.owner.beginService(a.p.now, first, a.limits.Prefetches)
 	a.p.changeInMemory(first, last, func(r *run) {
 		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(cmp.Or(a.limits.Lock, a.p.cfg.LockDuration)), a.p.now
 		r.began = a.p.now
-		r.waits = a.limits.ReportsStarts && !a.p.cfg.NoRenewal // only a renewal can report the start
+		r.started = a.p.wall(a.p.now).UnixMilli()
+		r.waits = (a.limits.ReportsStarts || d.Alone) && !a.p.cfg.NoRenewal // only a renewal can report the start
 	})
 	a.taken += n
 	a.p.counters.Delivered += n
 	a.p.lap.deliveries -= n
 	a.p.tail.deliveries -= n
 	a.room -= n
-	if k := len(a.out); k > 0 && !a.ended && a.out[k-1].Last+1 == first && a.out[k-1].Deliveries == count {
+	if k := len(a.out); k > 0 && !a.ended && d.continues(&a.out[k-1]) {
 		a.out[k-1].Last = last
 	} else {
-		a.out = append(a.out, Delivery{first, last, count})
+		a.out = append(a.out, d)
 	}
 	a.ended = false
 	return n
@@ -360,21 +366,3 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 // maxDeliveries is the highest delivery count. It is reached only in groups without a
 // limit.
 const maxDeliveries = math.MaxInt16
-
-// isolated returns how many records of a run may be delivered together, or 0 for no limit. The
-// number falls as the delivery count rises. Otherwise one record that crashes its worker would use
-// up the deliveries of all the records that come with it.
-func (p *Partition) isolated(r *run) int64 {
-	limit := p.cfg.DeliveryLimit
-	if limit <= 0 || p.cfg.LimitAtTake { // callers of SQS expect full answers
-		return 0
-	}
-	if r.attempts() == limit-1 && limit > 2 {
-		return 1
-	}
-	threshold := max(2, (limit+1)/2)
-	if over := r.attempts() - threshold; over >= 0 {
-		return max(1, r.size()>>min(over+1, 62))
-	}
-	return 0
-}

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 
@@ -14,6 +15,7 @@ type DeadLetter struct {
 	Deliveries int16
 	Cause      Cause
 	Reason     string
+	History    queuewire.PackedHistory
 }
 
 // noBacklog is the value of Partition.backlog when no dead letter waits for a number. Only the dead
@@ -100,7 +102,7 @@ func (p *Partition) DeadLetters(most int) []DeadLetter {
 	var out []DeadLetter
 	sorted.Map(&p.deadLetters).Scan(func(_ int64, r *run) bool {
 		for offset := r.first; offset <= r.last && len(out) < most; offset++ {
-			out = append(out, DeadLetter{offset, r.deadLetter + offset - r.first, r.deliveries, r.cause, r.reason})
+			out = append(out, DeadLetter{offset, r.deadLetter + offset - r.first, r.deliveries, r.cause, r.reason, r.history})
 		}
 		return len(out) < most
 	})

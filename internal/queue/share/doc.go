@@ -12,6 +12,8 @@
 //	                           └───────────────────────────────────────┘
 //	                                       if the group keeps none
 //
+// A table decides what the outcome of each delivery means for its record (outcomes.go).
+//
 // The records below [Partition.Start] are all finished. The records from [Partition.End] on are not
 // tracked yet. In between, consecutive records in the same state form one run, so memory grows with
 // the number of runs, not of records. If there are many runs, idle ones are packed into pages

@@ -132,8 +132,9 @@ func (p *Partition) failureOf(reason string) string {
 }
 
 func shorten(reason string, bytes int) string {
-	if len(reason) <= bytes {
+	const mark = "…"
+	if len(reason) <= bytes || len(reason) <= bytes+len(mark) && strings.HasSuffix(reason, mark) {
 		return reason
 	}
-	return strings.ToValidUTF8(reason[:bytes], "") + "…"
+	return strings.ToValidUTF8(reason[:bytes], "") + mark
 }

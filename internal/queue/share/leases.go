@@ -109,6 +109,7 @@ func (p *Partition) Stand(now time.Time, member string, offset int64, t Type, o 
 	p.changeInMemory(offset, offset, func(r *run) {
 		r.status, r.owner, r.notBefore, r.lock, r.lockStored = Acquired, owner, 0, p.after(p.cfg.LockDuration), true
 		r.began = p.now
+		r.started = p.wall(p.now).UnixMilli()
 	})
 	return Held
 }
@@ -177,7 +178,7 @@ func (p *Partition) Renew(now time.Time, member string, lock time.Duration, toke
 		if p.StopOf(s.first) != 0 {
 			continue
 		}
-		has = append(has, Delivery{s.first, s.last, p.runs.at(s.first).deliveries})
+		has = append(has, Delivery{First: s.first, Last: s.last, Deliveries: p.runs.at(s.first).deliveries})
 		p.acknowledge(s.first, s.last, Renew, &Options{Lock: lock})
 	}
 	return has, len(has) == 0 || p.awaitAll(token)
@@ -202,4 +203,18 @@ func (p *Partition) ReturnAll(now time.Time, member string) {
 		p.answer(s.first, s.last, Release, &Options{NotStarted: true})
 	}
 	p.advance()
+}
+
+// ReturnTake is ReturnAll for the leases of a take (Worker.Take), which must not be 0.
+func (p *Partition) ReturnTake(now time.Time, take uint64) {
+	var members []string
+	for h, o := range p.owners {
+		if o.worker.Take == take && h.in.ID == "" {
+			members = append(members, h.member)
+		}
+	}
+	slices.Sort(members)
+	for _, member := range members {
+		p.ReturnAll(now, member)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/binread"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // The packed format is used for large numbers of batches: in pages, in __share_group_state and
@@ -21,7 +22,10 @@ import (
 //	bit 5      NotBefore in milliseconds, less that of the last batch that had one; signed
 //	bit 6      details: cause (a byte), number of the dead letter, reason, owner, transactional id,
 //	           and if that is not empty, producer id and epoch, both signed. If the highest bit of the cause
-//	           is set, the running time in milliseconds (signed) and the stop (a byte) follow
+//	           is set, the running time in milliseconds (signed) and the stop (a byte) follow. If the
+//	           highest bit of the stop is set, these follow: a byte with the losses in bits 0 to 5, whether
+//	           the worker isolates and whether the attempt is accounted for; the history; the worker's
+//	           name; its take; and the start of the attempt in milliseconds (signed)
 //	bit 7      blocked by its key; only in the pages of a Partition
 const (
 	packedFinished = 1 << iota
@@ -36,6 +40,15 @@ const (
 
 // packedRunning is added to the cause.
 const packedRunning = 1 << 7
+
+// packedAttempts is added to the stop.
+const packedAttempts = 1 << 7
+
+// These are added to the losses.
+const (
+	packedIsolates  = 1 << 6
+	packedAccounted = 1 << 7
+)
 
 // Pack appends batches, which are in the order of their offsets and do not overlap.
 func Pack(dst []byte, batches []Batch) []byte {
@@ -62,7 +75,7 @@ func Pack(dst []byte, batches []Batch) []byte {
 			ms := b.NotBefore.UnixMilli()
 			flags, dst, millis = flags|packedTime, binary.AppendVarint(dst, ms-millis), ms
 		}
-		if b.Cause != NoCause || b.DeadLetter != 0 || b.Reason != "" || b.Owner != "" || b.Transaction.ID != "" || b.Ran != 0 || b.Stop != 0 {
+		if b.Cause != NoCause || b.DeadLetter != 0 || b.Reason != "" || b.Owner != "" || b.Transaction.ID != "" || b.hasRunning() {
 			flags, dst = flags|packedDetails, packDetails(dst, b)
 		}
 		if b.blocked {
@@ -73,9 +86,12 @@ func Pack(dst []byte, batches []Batch) []byte {
 	return dst
 }
 
+// hasRunning reports whether the batch has any of the fields that packedRunning announces.
+func (b *Batch) hasRunning() bool { return b.Ran != 0 || b.Stop != 0 || b.HasAttempts() }
+
 func packDetails(dst []byte, b *Batch) []byte {
 	cause := byte(b.Cause)
-	if b.Ran != 0 || b.Stop != 0 {
+	if b.hasRunning() {
 		cause |= packedRunning
 	}
 	dst = binary.AppendUvarint(append(dst, cause), uint64(b.DeadLetter))
@@ -85,10 +101,30 @@ func packDetails(dst []byte, b *Batch) []byte {
 	if b.Transaction.ID != "" {
 		dst = binary.AppendVarint(binary.AppendVarint(dst, b.Transaction.Producer), int64(b.Transaction.Epoch))
 	}
-	if cause&packedRunning != 0 {
-		dst = append(binary.AppendVarint(dst, b.Ran.Milliseconds()), byte(b.Stop))
+	if cause&packedRunning == 0 {
+		return dst
 	}
-	return dst
+	dst = binary.AppendVarint(dst, b.Ran.Milliseconds())
+	if !b.HasAttempts() {
+		return append(dst, byte(b.Stop))
+	}
+	return packAttempts(append(dst, byte(b.Stop)|packedAttempts), b)
+}
+
+func packAttempts(dst []byte, b *Batch) []byte {
+	flags := byte(b.Losses)
+	if b.Attempt.Worker.Isolates {
+		flags |= packedIsolates
+	}
+	if b.Attempt.Accounted {
+		flags |= packedAccounted
+	}
+	dst = append(dst, flags)
+	for _, text := range [...]string{string(b.History), b.Attempt.Worker.Name} {
+		dst = append(binary.AppendUvarint(dst, uint64(len(text))), text...)
+	}
+	dst = binary.AppendUvarint(dst, b.Attempt.Worker.Take)
+	return binary.AppendVarint(dst, b.Attempt.StartedMillis)
 }
 
 var errPacked = errors.New("the packed state of a share group is damaged")
@@ -142,9 +178,25 @@ func (r *unpacker) details(b *Batch) {
 	if b.Transaction.ID != "" {
 		b.Transaction.Producer, b.Transaction.Epoch = r.Varint(), int16(r.Varint())
 	}
-	if cause&packedRunning != 0 {
-		b.Ran = time.Duration(r.Varint()) * time.Millisecond
-		b.Stop = Stop(r.Uint8())
+	if cause&packedRunning == 0 {
+		return
+	}
+	b.Ran = time.Duration(r.Varint()) * time.Millisecond
+	stop := r.Uint8()
+	b.Stop = Stop(stop &^ packedAttempts)
+	if stop&packedAttempts != 0 {
+		r.attempts(b)
+	}
+}
+
+func (r *unpacker) attempts(b *Batch) {
+	flags := r.Uint8()
+	b.Losses = int8(flags &^ (packedIsolates | packedAccounted))
+	b.History = queuewire.PackedHistory(r.text())
+	b.Attempt = OpenAttempt{
+		Worker:        Worker{Name: r.text(), Isolates: flags&packedIsolates != 0, Take: r.Uvarint()},
+		StartedMillis: r.Varint(),
+		Accounted:     flags&packedAccounted != 0,
 	}
 }
 

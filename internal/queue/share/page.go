@@ -42,15 +42,22 @@ type tally struct {
 	transactions int
 	retries      int // in backoff after a failed delivery, or snoozed
 	movedAhead   int
+	withAttempts int // see Batch.HasAttempts
+	historyBytes int
 }
 
 // The approximate size of a batch without its strings: packed, and as a Batch in memory.
 const (
 	batchBytes  = 8
-	batchMemory = 176
+	batchMemory = 240
 )
 
-func (b *Batch) bytes() int { return batchBytes + len(b.Reason) + len(b.Owner) + len(b.Transaction.ID) }
+func (b *Batch) bytes() int { return batchBytes + b.TextBytes() }
+
+// TextBytes returns the size of the batch's strings.
+func (b *Batch) TextBytes() int {
+	return len(b.Reason) + len(b.Owner) + len(b.Transaction.ID) + len(b.History) + len(b.Attempt.Worker.Name)
+}
 
 // count adds a batch if times is 1, and subtracts it if times is -1.
 func (t *tally) count(b *Batch, times int) {
@@ -65,6 +72,10 @@ func (t *tally) count(b *Batch, times int) {
 	}
 	if b.Cause.is(movedAhead) {
 		t.movedAhead += times
+	}
+	if b.HasAttempts() {
+		t.withAttempts += times
+		t.historyBytes += times * len(b.History)
 	}
 	switch {
 	case b.Status.finished():
@@ -104,6 +115,8 @@ func (t *tally) add(u *tally, times int) {
 	t.transactions += times * u.transactions
 	t.retries += times * u.retries
 	t.movedAhead += times * u.movedAhead
+	t.withAttempts += times * u.withAttempts
+	t.historyBytes += times * u.historyBytes
 }
 
 // available returns how many records of the page are available, now or later.

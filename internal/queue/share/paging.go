@@ -160,7 +160,7 @@ func (p *Partition) pageGroups() (groups [][]*run) {
 			end()
 			return true
 		}
-		n, size, quarters := 1, batchBytes+len(r.reason), 4
+		n, size, quarters := 1, batchBytes+len(r.reason)+len(r.history), 4
 		if r.page != nil {
 			n, size = r.page.batches, r.page.bytes
 		}
@@ -201,6 +201,6 @@ func (p *Partition) pageOut(group []*run) {
 
 // Memory returns about how many bytes the partition takes, without those of its pages.
 func (p *Partition) Memory() int64 {
-	const runMemory = 300 // including its index entries
+	const runMemory = 330 // including its index entries
 	return int64(sorted.Map(&p.runs.tree).Len()*runMemory+cap(p.write.Batches)*batchMemory) + p.expiries.memory()
 }

@@ -2,6 +2,7 @@ package share
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/limiter"
@@ -30,6 +31,8 @@ type Config struct {
 	Committed     bool // the caller reads only committed records for Acquire
 	NoRenewal     bool // members may not extend their locks: share.renew.acknowledge.enable
 	DeadLetters   bool // records that are given up become dead letters, and are kept until these are stored
+	// RecordsAttempts turns on histories (history.go) and isolation (isolation.go). Release 0.5 cannot read what they store.
+	RecordsAttempts bool
 	// Backoff returns how long a record is held back after that many of its deliveries have
 	// failed. If it is nil, records are not held back.
 	Backoff func(deliveries int) time.Duration
@@ -104,6 +107,9 @@ type Partition struct {
 	length      *length      // nil: any number of records may wait
 	runningKeys *runningKeys // nil without Config.KeyLimits
 
+	historyBytes int64 // of all runs and pages
+	historyLimit int64 // see LimitHistories
+
 	counters Counters
 	timedOut instant // when a lock last expired; 0: none has since LockDuration changed
 
@@ -129,6 +135,7 @@ type owner struct {
 	records   int64
 	unrenewed int64 // records whose locks it has not extended
 	service   service
+	worker    Worker
 	looks     bool // see looks.go
 }
 
@@ -146,7 +153,7 @@ func Restore(now time.Time, step time.Duration, cfg Config, s *Stored) *Partitio
 	p := &Partition{
 		pages: s.Pages, born: now.Add(-1), step: step,
 		start: s.start, stored: s.start, round: 1, pageOutAt: sizes.liveRuns,
-		nextDeadLetter: max(s.nextDeadLetter, 1), producer: s.producer, backlog: noBacklog,
+		nextDeadLetter: max(s.nextDeadLetter, 1), producer: s.producer, backlog: noBacklog, historyLimit: math.MaxInt64,
 		owners: map[holder]*owner{}, locks: newTimers(), delays: newTimers(),
 	}
 	p.setClock(now)
@@ -180,6 +187,7 @@ func (p *Partition) runOf(b Batch) run {
 	r := run{
 		first: b.First, last: b.Last, status: b.Status, deliveries: b.Deliveries, interruptions: b.Interruptions,
 		deadLetter: b.DeadLetter, cause: b.Cause, reason: b.Reason, blocked: b.blocked,
+		history: b.History, losses: b.Losses,
 	}
 	switch {
 	case b.Transaction.ID != "":
@@ -193,6 +201,11 @@ func (p *Partition) runOf(b Batch) run {
 		r.waits = b.Ran < 0
 	default:
 		r.notBefore = b.NotBefore.UnixMilli()
+	}
+	if r.owner != nil {
+		r.owner.worker = b.Attempt.Worker
+		r.started = b.Attempt.StartedMillis
+		r.accounted = b.Attempt.Accounted
 	}
 	return r
 }

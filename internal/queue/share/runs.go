@@ -1,6 +1,9 @@
 package share
 
-import "github.com/fanfold/fanfold/internal/sorted"
+import (
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/sorted"
+)
 
 // run is a range of consecutive records in the same state. A paged run (page != nil) stands for the
 // many runs in its page, and uses only first and last. The fields are ordered to avoid padding,
@@ -13,11 +16,13 @@ type run struct {
 	lock      instant // when the lock of an acquired run ends; 0: it has none
 	since     instant // when it was acquired; 0: not known
 	began     instant // when its running time began, unless it waits; it may be 0 or less
+	started   int64   // when the attempt of an acquired run started, in Unix milliseconds; 0: not known
 	// round is the round of writes that will store this state, or 0 if it is stored already.
 	round      uint64
 	deadLetter int64  // for Archiving: number of the first record's dead letter; 0: it has none yet
 	owner      *owner // of an acquired run
 	reason     string
+	history    queuewire.PackedHistory
 	deliveries int16
 	status     Status
 	cause      Cause
@@ -30,6 +35,8 @@ type run struct {
 
 	lastLock      bool // it has run for too long, and renewOnce has extended its lock
 	interruptions int8 // the part of deliveries that does not count for the delivery limit
+	losses        int8 // how many workers in a row were lost while they had it (isolation.go)
+	accounted     bool // it is still locked, but its attempt has been counted and recorded (interruptLocked)
 }
 
 func (r *run) size() int64 { return r.last - r.first + 1 }
@@ -55,11 +62,16 @@ func (r *run) follows(before *run) bool {
 	case Acknowledged:
 		return true
 	case Archiving:
-		return r.deliveries == before.deliveries && r.interruptions == before.interruptions && r.cause == before.cause && r.reason == before.reason &&
+		return r.hasPastOf(before) &&
 			(r.deadLetter == 0 && before.deadLetter == 0 || before.deadLetter != 0 && r.deadLetter == before.deadLetter+before.size())
 	}
-	return r.deliveries == before.deliveries && r.interruptions == before.interruptions && r.notBefore == before.notBefore &&
-		r.blocked == before.blocked && r.cause == before.cause && r.reason == before.reason
+	return r.hasPastOf(before) && r.notBefore == before.notBefore && r.blocked == before.blocked
+}
+
+// hasPastOf reports whether the earlier deliveries of two runs have left them in the same state.
+func (r *run) hasPastOf(other *run) bool {
+	return r.deliveries == other.deliveries && r.interruptions == other.interruptions && r.losses == other.losses &&
+		r.cause == other.cause && r.reason == other.reason && r.history == other.history
 }
 
 // end sets the run's status, and clears its owner, lock and delay.
@@ -68,6 +80,8 @@ func (r *run) end(s Status) {
 	r.status, r.owner, r.notBefore, r.lock, r.since, r.lockStored, r.renewed = s, nil, 0, 0, 0, false, false
 	r.began, r.waits = 0, false
 	r.stop = 0
+	r.started = 0
+	r.accounted = false
 	r.cause &^= snoozed
 	if r.expired = false; s != Available {
 		r.blocked = false
@@ -200,8 +214,10 @@ func (p *Partition) sum(r *run, times int64) {
 		p.held += times * g.held
 		p.snoozed += times * g.snoozed
 		p.blocked += times * g.blocked
+		p.historyBytes += times * int64(g.historyBytes)
 		return
 	}
+	p.historyBytes += times * int64(len(r.history))
 	records := times * r.size()
 	p.counts[r.status] += records
 	switch {

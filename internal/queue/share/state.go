@@ -1,6 +1,10 @@
 package share
 
-import "time"
+import (
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
 
 // Status is the state of a record, with the number that Kafka stores.
 type Status int8
@@ -60,7 +64,7 @@ type Batch struct {
 	First, Last int64
 	Status      Status
 	Deliveries  int16 // the delivery count
-	// Interruptions is the part of Deliveries whose workers have stopped in an orderly way.
+	// Interruptions is the part of Deliveries that does not count towards the delivery limit (outcomes.go).
 	Interruptions int8
 	// NotBefore is when the records may be acquired again. Zero means at once.
 	NotBefore time.Time
@@ -83,7 +87,24 @@ type Batch struct {
 	// Reason is the error text that the client gave when it last rejected or released the records.
 	Reason string
 
+	// Only a partition with Config.RecordsAttempts sets these, and only the packed format has them.
+	History queuewire.PackedHistory
+	Losses  int8 // how many workers in a row were lost while they had the records
+	Attempt OpenAttempt
+
 	blocked bool // as in run; it is never stored
+}
+
+// OpenAttempt is what the next leader needs to record the end of an attempt.
+type OpenAttempt struct {
+	Worker        Worker
+	StartedMillis int64 // since 1970
+	Accounted     bool  // as in run
+}
+
+// HasAttempts reports whether the batch has fields that only the packed format can store.
+func (b *Batch) HasAttempts() bool {
+	return b.History != "" || b.Losses != 0 || b.Attempt != OpenAttempt{}
 }
 
 // MovedAhead reports whether the records are copies that a redrive has put before the others of their keys.

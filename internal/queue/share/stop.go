@@ -94,10 +94,10 @@ func (p *Partition) setMaxRunning(d time.Duration) {
 // clock of the next leader may differ.
 func (p *Partition) ran(r *run) time.Duration {
 	switch {
+	case r.waits && (p.cfg.MaxRunning > 0 || r.losses >= lossesToIsolate):
+		return notBegun
 	case p.cfg.MaxRunning == 0: // nothing needs it, so the state stays small
 		return 0
-	case r.waits:
-		return notBegun
 	}
 	return max(time.Duration(p.now-r.began).Truncate(time.Millisecond), time.Millisecond)
 }
@@ -115,6 +115,7 @@ func (p *Partition) noteStarts(acks []Acknowledgement) {
 		p.changeInMemory(max(a.First, p.start), a.Last, func(r *run) {
 			if r.waits || began < r.began {
 				r.began = began
+				r.started = p.wall(began).UnixMilli()
 			}
 			r.waits = false
 		})
@@ -177,32 +178,20 @@ func (p *Partition) endStopped(r *run, s span, t Type, o *Options) {
 	switch {
 	case r.stop == Cancelled:
 		p.counters.Cancelled += records
-		p.change(s.first, s.last, (*run).finish)
+		p.endAttempt(s.first, s.last, queuewire.OutcomeCancelled, o)
 	case t == Release && o.NotStarted: // the time was spent in a prefetch
 		p.acknowledge(s.first, s.last, t, o)
 	case t == Reject:
 		p.counters.Overran += records
-		p.giveUp(s.first, s.last, Rejected, strings.TrimSuffix(queuewire.RanTooLong+"; "+o.Reason, "; "))
+		reason := strings.TrimSuffix(queuewire.RanTooLong+"; "+o.Reason, "; ")
+		p.endAttempt(s.first, s.last, queuewire.OutcomeRejected, &Options{Reason: reason, Error: o.Error})
 	default:
 		p.counters.Overran += records
 		failure := Options{Reason: queuewire.RanTooLong}
-		if t == Release || t == Snooze {
+		failure.Error.Stack = o.Error.Stack // it may show where the handler hung
+		if t == Release && !o.Interrupted || t == Snooze {
 			failure.Delay = o.Delay
 		}
-		p.release(s.first, s.last, &failure)
+		p.endAttempt(s.first, s.last, queuewire.OutcomeTimedOut, &failure)
 	}
-}
-
-// abandon ends the delivery of a run whose member has not answered, and adds it to counter unless it was stopped.
-func (p *Partition) abandon(r *run, counter *int64) {
-	if r.stop != 0 {
-		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
-		return
-	}
-	if r.owner.looks {
-		p.acknowledge(r.first, r.last, Release, &Options{NotStarted: true})
-		return
-	}
-	*counter += r.size()
-	p.release(r.first, r.last, &Options{})
 }

@@ -260,6 +260,9 @@ func (s *Stored) split(l *leaf, at int) {
 // HasDeadLetters reports whether records wait for their dead letters.
 func (s *Stored) HasDeadLetters() bool { return s.total.archiving > 0 }
 
+// HasAttempts reports whether Batch.HasAttempts is true for any batch.
+func (s *Stored) HasAttempts() bool { return s.total.withAttempts > 0 }
+
 // Has reports whether records are acknowledged in a transaction for which fits returns true.
 func (s *Stored) Has(fits func(Transaction) bool) (found bool) {
 	if s.total.transactions == 0 {

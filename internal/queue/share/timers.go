@@ -122,7 +122,7 @@ func (p *Partition) tickLocks() {
 			if r.stop == 0 {
 				p.timedOut = p.now
 			}
-			p.abandon(r, &p.counters.TimedOut)
+			p.abandon(r, &p.counters.TimedOut, lockExpiredText)
 		}
 	}
 }

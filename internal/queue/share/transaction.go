@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // A member can acknowledge records in a transaction of a producer. From then on the transaction
@@ -43,6 +45,7 @@ func (t Transaction) Abort() End { return End{Producer: t.Producer, Epoch: t.Epo
 // the first one may not be stored yet.
 func (p *Partition) acceptIn(first, last int64, in Transaction) {
 	o := p.owner(holder{in: in})
+	o.worker = p.runs.at(first).owner.worker
 	p.change(first, last, func(r *run) { r.owner, r.lock, r.lockStored = o, 0, false })
 }
 
@@ -75,10 +78,10 @@ func (p *Partition) EndTransaction(now time.Time, e End, token any) (done bool) 
 		for _, s := range p.owners[holder{in: in}].spans() {
 			if e.commits(in) {
 				p.count(s.first, s.last, Accept)
-				p.change(s.first, s.last, (*run).finish)
+				p.endAttempt(s.first, s.last, queuewire.OutcomeSucceeded, &Options{})
 			} else {
 				p.count(s.first, s.last, Release)
-				p.release(s.first, s.last, &Options{Reason: reasonAborted})
+				p.endAttempt(s.first, s.last, queuewire.OutcomeFailed, &Options{Reason: reasonAborted})
 			}
 		}
 	}

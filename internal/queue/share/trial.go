@@ -1,6 +1,10 @@
 package share
 
-import "time"
+import (
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
 
 // To find out what other rules would remove, the caller runs them on a copy of the partition. So no rule is written twice.
 
@@ -106,7 +110,7 @@ func (t *Trial) ReleaseAll() {
 		}
 	}
 	for _, s := range held {
-		t.release(s.first, s.last, &Options{})
+		t.endAttempt(s.first, s.last, queuewire.OutcomeFailed, &Options{})
 	}
 }
 

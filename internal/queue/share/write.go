@@ -113,7 +113,7 @@ func (p *Partition) Begin() {
 func (p *Partition) batch(r *run) Batch {
 	b := Batch{
 		First: r.first, Last: r.last, Status: r.status, Deliveries: r.deliveries, Interruptions: r.interruptions,
-		DeadLetter: r.deadLetter, Cause: r.cause, Reason: r.reason,
+		DeadLetter: r.deadLetter, Cause: r.cause, Reason: r.reason, History: r.history, Losses: r.losses,
 	}
 	if r.held() {
 		b.NotBefore = time.UnixMilli(r.notBefore)
@@ -126,6 +126,9 @@ func (p *Partition) batch(r *run) Batch {
 			b.Owner, b.NotBefore = r.owner.member, p.wall(r.lock)
 			b.Ran = p.ran(r)
 			b.Stop = r.stop
+		}
+		if p.cfg.RecordsAttempts && (r.lockStored || r.owner.in.ID != "") {
+			b.Attempt = OpenAttempt{Worker: r.owner.worker, StartedMillis: r.started, Accounted: r.accounted}
 		}
 	}
 	return b

@@ -112,6 +112,9 @@ func (p *Partition) deadLetterHeaders(place Place, l share.DeadLetter, r *source
 	if r.unreadable != nil {
 		add(queuewire.DeadNoCopy, r.unreadable.Error())
 	}
+	if l.History != "" {
+		all = append(all, record.RecordHeader{Key: []byte(queuewire.DeadHistory), Value: l.History.Header()})
+	}
 	return all
 }
 

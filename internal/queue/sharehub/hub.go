@@ -84,6 +84,7 @@ type Hub struct {
 	memory          atomic.Int64 // bytes that all partitions take
 	told            atomic.Int64 // the value of memory at the last signal on changed
 	ahead           atomic.Int64 // by how much Advance has moved the clock, in nanoseconds
+	histories       historyBudget
 	advances        atomic.Pointer[[]advance]
 	step            atomic.Int64  // by how much StepClock has moved the wall clock
 	changed         chan struct{} // see Changed

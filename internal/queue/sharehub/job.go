@@ -21,7 +21,7 @@ type JobChange struct {
 	CheckDelay func(time.Duration) error
 }
 
-// Jobs returns the states of records, when these are stored. It does not wait until earlier records are read. The error is
+// Jobs returns the states of records, when these are stored, and the history of a single record. It does not wait until earlier records are read. The error is
 // OFFSET_OUT_OF_RANGE if one has not been published.
 func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobState, error) {
 	delays, err := p.ownDelays(offsets)
@@ -34,6 +34,9 @@ func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobS
 		for i, offset := range offsets {
 			states[i] = p.jobState(offset, delays[i])
 			finished = finished || states[i].State == queuewire.Finished
+		}
+		if len(offsets) == 1 && !finished {
+			states[0].History = historyOf(s, offsets[0])
 		}
 		return !finished || s.Stored(token)
 	})

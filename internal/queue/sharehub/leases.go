@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
@@ -30,7 +31,11 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 	for further := true; further && ctx.Err() == nil; {
 		p.mu.Lock()
 		p.mu.undecided = false
-		if err = p.usable(); err == nil {
+		err = p.usable()
+		if err == nil && p.mu.abandoned.has(f.Limits.Worker.Take) {
+			err = ErrAbandoned
+		}
+		if err == nil {
 			taken, err = p.take(p.hub.now(), &f)
 		}
 		if f.Holder && len(taken.Deliveries) > 0 { // in one write with what it has settled
@@ -142,7 +147,9 @@ func Fingerprint(timestamp int64, key, value []byte, headers []record.RecordHead
 	const prime = 0x9E3779B185EBCA87
 	sum := (uint64(timestamp)*prime^xxhash.Sum64(key))*prime ^ xxhash.Sum64(value)
 	for _, h := range headers {
-		sum = (sum*prime^xxhash.Sum64(h.Key))*prime ^ xxhash.Sum64(h.Value)
+		if string(h.Key) != queuewire.DeadHistory { // a worker does not get that one
+			sum = (sum*prime^xxhash.Sum64(h.Key))*prime ^ xxhash.Sum64(h.Value)
+		}
 	}
 	return max(sum, 1)
 }
@@ -172,7 +179,7 @@ func (p *Partition) otherRecords(now time.Time, member string, offsets []int64, 
 }
 
 // LeaseAgain extends the locks that a member has, and calls visit with each of its records when that is stored.
-func (p *Partition) LeaseAgain(ctx context.Context, member string, lock time.Duration, visit func(*record.Header, *record.Record, int16)) error {
+func (p *Partition) LeaseAgain(ctx context.Context, member string, lock time.Duration, visit func(*record.Header, *record.Record, share.Delivery)) error {
 	var has []share.Delivery
 	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		has, done = s.Renew(p.hub.now(), member, lock, token)
@@ -184,7 +191,7 @@ func (p *Partition) LeaseAgain(ctx context.Context, member string, lock time.Dur
 		for offset := d.First; offset <= d.Last && err == nil; offset++ {
 			var r sourceRecord
 			if r, err = source.record(p.log, offset); err == nil && source.ahead != nil && source.head.RecordOffset(source.ahead) == offset {
-				visit(&source.head, &r.Record, d.Deliveries)
+				visit(&source.head, &r.Record, d)
 			}
 		}
 	}

@@ -69,8 +69,10 @@ type Partition struct {
 		deadLetterWriter deadLetterWriter
 		config           share.Config
 		places           places
-		further          bool              // a fetch stopped reading at scanBytes, and must go on in a new turn
-		memory           int64             // bytes that it takes, as the hub counts them
+		further          bool  // a fetch stopped reading at scanBytes, and must go on in a new turn
+		memory           int64 // bytes that it takes, as the hub counts them
+		historyBytes     int64 // the size of its histories, as the hub counts it
+		abandoned        abandonedTakes
 		early            []acknowledgement // acknowledgements that came before the state was loaded
 
 		members map[string]member // by member id; only for a paced group
@@ -443,6 +445,7 @@ func (p *Partition) unlock() {
 		}
 		p.mu.further = false
 		p.setMemory(p.mu.share.Memory())
+		p.limitHistories()
 		if c := p.mu.share.TakeCounters(); c != (share.Counters{}) {
 			p.mu.removed.add(&c)
 			p.counters.Lock()
@@ -571,6 +574,7 @@ func (p *Partition) discard(why error) {
 	}
 	p.mu.gone = why
 	p.setMemory(0)
+	p.setHistoryBytes(0)
 	p.endAhead()
 	p.endAdmission()
 	p.cancel()

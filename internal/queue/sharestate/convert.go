@@ -7,6 +7,16 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
+// haveAttempts reports whether batches must be packed, because Kafka's format has no fields for their attempts.
+func haveAttempts(batches []share.Batch) bool {
+	for i := range batches {
+		if batches[i].HasAttempts() {
+			return true
+		}
+	}
+	return false
+}
+
 func toStored(batches []share.Batch) []stored.ShareStateBatch {
 	out := make([]stored.ShareStateBatch, len(batches))
 	for i := range batches {

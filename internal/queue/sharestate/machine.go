@@ -141,6 +141,13 @@ func (m *Machine) replaySnapshot(key share.Key, value []byte, offset int64) erro
 	if err != nil {
 		return err
 	}
+	packed, err := share.Unpack(nil, v.Packed)
+	if err != nil {
+		return err
+	}
+	for _, b := range packed {
+		state.Add(b)
+	}
 	p := m.begin(key)
 	p.begun = mark{offset, m.written}
 	m.written += int64(1 + state.Len())

@@ -156,10 +156,15 @@ func appendKey(b []byte, k share.Key) []byte {
 }
 
 func stateValue(s share.State, epoch int32) stored.ShareUpdateValue {
-	return stored.ShareUpdateValue{
-		LeaderEpoch: epoch, StartOffset: s.Start, DeliveryComplete: -1, Batches: toStored(s.Batches),
-		ShareLetters: toStoredProducer(s.Producer, s.NextDeadLetter),
+	v := stored.ShareUpdateValue{
+		LeaderEpoch: epoch, StartOffset: s.Start, DeliveryComplete: -1, ShareLetters: toStoredProducer(s.Producer, s.NextDeadLetter),
 	}
+	if haveAttempts(s.Batches) {
+		v.Packed = share.Pack(nil, s.Batches)
+	} else {
+		v.Batches = toStored(s.Batches)
+	}
+	return v
 }
 
 // appendSized appends content after its length.

@@ -20,8 +20,7 @@ const (
 func changeBytes(changes *share.State) int {
 	texts := 0
 	for i := range changes.Batches {
-		b := &changes.Batches[i]
-		texts += len(b.Reason) + len(b.Owner) + len(b.Transaction.ID)
+		texts += changes.Batches[i].TextBytes()
 	}
 	return 64*len(changes.Batches) + texts
 }
@@ -59,7 +58,7 @@ func (m *Machine) writeUpdate(p *partition, batches []share.Batch, part stored.S
 		SnapshotEpoch: p.snapshots, LeaderEpoch: p.leaderEpoch, StartOffset: p.state.Start(), DeliveryComplete: -1,
 		ShareLetters: p.storedDeadLetters(), ShareExtension: p.extension(part),
 	}
-	if part != stored.ShareWhole || len(batches) > packFrom {
+	if part != stored.ShareWhole || len(batches) > packFrom || haveAttempts(batches) {
 		v.Packed = share.Pack(nil, batches)
 	} else {
 		v.Batches = toStored(batches)
@@ -69,10 +68,7 @@ func (m *Machine) writeUpdate(p *partition, batches []share.Batch, part stored.S
 
 func (m *Machine) writeSnapshot(now time.Time, p *partition, out *machine.Effects) {
 	v := m.snapshotValue(now, p, stored.ShareWhole)
-	batches := func(yield func(stored.ShareStateBatch) bool) {
-		p.state.Batches(func(b share.Batch) bool { return yield(storedBatch(b)) })
-	}
-	value := v.AppendWith(nil, p.state.Len(), batches)
+	value := appendWholeState(v, &p.state)
 	if p.state.Err() != nil {
 		return // Save refuses the change
 	}
@@ -81,6 +77,18 @@ func (m *Machine) writeSnapshot(now time.Time, p *partition, out *machine.Effect
 	m.written += int64(1 + p.state.Len())
 	m.endSnapshot(p)
 	out.Commit(machine.Record{Key: p.storedKey(false), Value: value})
+}
+
+// appendWholeState returns a snapshot with all batches of a state.
+func appendWholeState(v stored.ShareSnapshotValue, state *share.Stored) []byte {
+	if state.HasAttempts() {
+		v.Packed = share.Pack(nil, state.State().Batches)
+		return v.Append(nil)
+	}
+	batches := func(yield func(stored.ShareStateBatch) bool) {
+		state.Batches(func(b share.Batch) bool { return yield(storedBatch(b)) })
+	}
+	return v.AppendWith(nil, state.Len(), batches)
 }
 
 func (m *Machine) snapshotValue(now time.Time, p *partition, part stored.SharePart) stored.ShareSnapshotValue {

@@ -11,10 +11,11 @@ import (
 
 // levelReaders lists the files and directories whose product code may read the cluster's feature level.
 var levelReaders = []string{
-	"cluster/",               // a command must give the same result as at the level at which it was written
-	"internal/node/",         // it waits for the level, raises it, and reports it
-	"internal/featurelevel/", // the state of an upgrade, as operators see it
-	"cmd/fanfold/serve.go",   // a starting node reports an upgrade that is not finalized
+	"cluster/",                   // a command must give the same result as at the level at which it was written
+	"internal/node/",             // it waits for the level, raises it, and reports it
+	"internal/featurelevel/",     // the state of an upgrade, as operators see it
+	"cmd/fanfold/serve.go",       // a starting node reports an upgrade that is not finalized
+	"internal/queue/attempts.go", // histories, isolation and the ids of takes are new in 0.6
 }
 
 // A node serves only at the feature level of the last release or above. So other code needs a check only for a feature

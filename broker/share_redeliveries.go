@@ -1,0 +1,52 @@
+package broker
+
+import (
+	"encoding/binary"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// encode lays out the response. The few responses that have redeliveries get their last section, the tagged fields,
+// from here, because the encoder is a public package that knows nothing of queues.
+func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
+	redeliveries := f.redeliveries()
+	if len(redeliveries) == 0 {
+		chunks, _, err := f.encoder.Encode(h, &f.answer)
+		return chunks, err
+	}
+	var tags kmsg.Tags
+	tags.Set(queuewire.TagRedeliveries, redeliveries)
+	queuewire.SetMaxRunning(&tags, units.Millis(f.answer.MaxRunningMillis))
+	f.answer.MaxRunningMillis = 0
+	chunks, frameBytes, err := f.encoder.Encode(h, &f.answer)
+	if err != nil {
+		return nil, err
+	}
+	// The frame now ends with a byte that says "no tagged fields". Their count takes its place.
+	end := chunks[len(chunks)-1].Bytes
+	end[len(end)-1] = byte(tags.Len())
+	fields := tags.AppendEach(nil)
+	binary.BigEndian.PutUint32(chunks[0].Bytes, uint32(frameBytes+len(fields)-protocol.SizeBytes))
+	return append(chunks, protocol.Chunk{Bytes: fields, Tag: -1}), nil
+}
+
+// redeliveries returns the value of queuewire.TagRedeliveries.
+func (f *shareFetchCall) redeliveries() (value []byte) {
+	for i := 0; i < len(f.items) && f.isolates; i++ {
+		it := &f.items[i]
+		for _, d := range it.taken.Deliveries {
+			if d.Uncounted == 0 && !d.Alone {
+				continue
+			}
+			r := queuewire.Redelivery{
+				Topic: it.sharePartitionKey.topic, Partition: it.number, First: d.First, Last: d.Last, Uncounted: d.Uncounted, Alone: d.Alone,
+			}
+			value = r.Append(value)
+		}
+	}
+	return value
+}

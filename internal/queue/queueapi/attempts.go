@@ -1,0 +1,83 @@
+package queueapi
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/register"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// MaxTakeIDBytes is the longest id of a take.
+const MaxTakeIDBytes = 128
+
+// RecordsAttempts reports whether the cluster keeps histories, isolates crashing jobs and can abandon takes.
+func (s *Service) RecordsAttempts() bool { return inner(s).RecordsAttempts() }
+
+// IsLastAttempt reports whether a worker that does not isolate should run no other such job beside this one.
+func (s *Service) IsLastAttempt(q Queue, j *Job) bool {
+	attempt := j.Attempt()
+	// The first check spares most jobs the lookup of the limit.
+	return attempt > 1 && share.IsLastAttempt(attempt, int(s.Config(q).DeliveryCountLimit))
+}
+
+// TakeIDOf returns the id that a caller has chosen for a take. An empty text gives the zero id.
+func TakeIDOf(c Caller, text string) (lease.TakeID, error) {
+	switch {
+	case text == "":
+		return lease.TakeID{}, nil
+	case len(text) > MaxTakeIDBytes:
+		return lease.TakeID{}, errorf(Invalid, "the id of a take has %d bytes; the limit is %d", len(text), MaxTakeIDBytes)
+	}
+	return lease.TakeID{User: c.Principal.Name, Text: text}, nil
+}
+
+// AbandonTake returns the jobs of a take whose response the caller has lost. Their deliveries do not count. It is
+// no error if the take got no jobs, or never arrived.
+func (s *Service) AbandonTake(ctx context.Context, c Caller, q Queue, id lease.TakeID) error {
+	if id.Text == "" {
+		return errorf(Invalid, "the id of the take is missing")
+	}
+	if err := s.begin(); err != nil {
+		return err
+	}
+	defer s.calls.Done()
+	from, err := s.admit(ctx, c, queue.OpSettle, q)
+	if err != nil {
+		return err
+	}
+	if !s.RecordsAttempts() {
+		return errorf(Conflict, "abandoning a take needs feature level %d; finish the upgrade to Fanfold 0.6; until then, "+
+			"the jobs are redelivered after their visibility timeout", queue.AttemptsLevel)
+	}
+	return classify(inner(s).Leases.AbandonTake(ctx, from, id), Unavailable)
+}
+
+// clipOutcome brings the texts of an outcome within their limits.
+func (s *Service) clipOutcome(o Outcome) Outcome {
+	o.Reason = cmp.Or(o.Reason, o.Error.String())
+	if o.Error == (queuewire.JobError{}) && len(o.Reason) > queuewire.MaxReasonBytes {
+		o.Error.Message = o.Reason // the reason keeps only its start, and the history both ends
+	}
+	o.Reason = queuewire.ClipReason(o.Reason)
+	o.Error = o.Error.Clipped()
+	if !s.RecordsAttempts() {
+		o.Error = queuewire.JobError{}
+	}
+	return o
+}
+
+// workerName returns the name of a caller in histories: the one that it has given, or else its User-Agent and address.
+func workerName(given string, who register.Caller) string {
+	name := cmp.Or(who.Name, who.Protocol)
+	switch {
+	case given != "":
+		return register.CleanName(given)
+	case who.Address.IsValid():
+		return name + " at " + who.Address.String()
+	}
+	return who.Protocol + " on " + name
+}

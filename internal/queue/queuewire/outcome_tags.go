@@ -1,0 +1,98 @@
+package queuewire
+
+import (
+	"encoding/binary"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/binread"
+)
+
+// The tagged fields with which Fanfold's library reports outcomes, and learns which jobs must run alone. Apache Kafka
+// and Fanfold 0.5 ignore them.
+
+// Tags of an acknowledgement batch.
+const (
+	TagInterrupted = 10006 // int8, 0: the records are released because the worker shuts down
+	TagError       = 10007 // three strings: the type, the message and the stack trace of an error
+)
+
+// Interrupted says that an acknowledgement releases its records because the worker shuts down.
+func Interrupted(batch *kmsg.Tags) { batch.Set(TagInterrupted, []byte{0}) }
+
+// SetError adds the details of an error to an acknowledgement that releases or rejects its records.
+func SetError(batch *kmsg.Tags, e JobError) {
+	b := AppendError(nil, e.Clipped())
+	batch.Set(TagError, append(b, 0)) // the 0 says that the struct has no tagged fields
+}
+
+// AppendError appends an error as three compact strings.
+func AppendError(b []byte, e JobError) []byte {
+	b = appendText(b, e.Type)
+	b = appendText(b, e.Message)
+	return appendText(b, e.Stack)
+}
+
+// CutError reads what AppendError has written, and returns the bytes after it. The error is clipped.
+func CutError(b []byte) (e JobError, rest []byte, ok bool) {
+	r := kbin.Reader{Src: b}
+	e.Type = r.CompactString()
+	e.Message = r.CompactString()
+	e.Stack = r.CompactString()
+	return e.Clipped(), r.Src, r.Ok()
+}
+
+// tagIsolates is a tag of a ShareFetch request: int8, 0.
+const tagIsolates = 10002
+
+// Isolates marks the fetch of a member that honours Redelivery.Alone.
+func Isolates(request *kmsg.Tags) { request.Set(tagIsolates, []byte{0}) }
+
+// IsIsolating reports whether Isolates was called.
+func IsIsolating(request *kmsg.Tags) bool { return TagValue(request, tagIsolates) != nil }
+
+// Redelivery describes acquired records of which the delivery count does not tell everything.
+type Redelivery struct {
+	Topic       [16]byte
+	Partition   int32
+	First, Last int64
+	// Uncounted is how many of their earlier deliveries do not count towards the delivery limit.
+	Uncounted int8
+	// Alone says that the record is suspected of crashing workers. The member must finish its other jobs, report the
+	// start with a renewal that has TagRan, wait for the response, and then run only this job.
+	Alone bool
+}
+
+// TagRedeliveries is a tag of the response to a ShareFetch that Isolates has marked. Its value is a sequence of
+// Redelivery, each with its fields in their order, big-endian.
+const TagRedeliveries = 10001
+
+// Append appends r to the value of TagRedeliveries.
+func (r Redelivery) Append(b []byte) []byte {
+	b = append(b, r.Topic[:]...)
+	b = binary.BigEndian.AppendUint32(b, uint32(r.Partition))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.First))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.Last))
+	return append(b, byte(r.Uncounted), byteOf(r.Alone))
+}
+
+// Redeliveries reads TagRedeliveries. Most responses have none.
+func Redeliveries(response *kmsg.Tags) (all []Redelivery) {
+	r := binread.Reader{Rest: TagValue(response, TagRedeliveries)}
+	for len(r.Rest) > 0 {
+		next := Redelivery{
+			Topic:     r.UUID(),
+			Partition: int32(r.Uint32()),
+			First:     int64(r.Uint64()),
+			Last:      int64(r.Uint64()),
+			Uncounted: int8(r.Uint8()),
+			Alone:     r.Uint8() == 1,
+		}
+		if r.Err != nil {
+			break
+		}
+		all = append(all, next)
+	}
+	return all
+}

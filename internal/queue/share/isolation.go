@@ -1,0 +1,76 @@
+package share
+
+// A record that crashes its worker also ends the attempts of all records that the worker has. To find the guilty one
+// without counting attempts against the others, a record whose workers were lost twice in a row is delivered with
+// Delivery.Alone. A worker that supports this finishes its other jobs, confirms the start with Options.Ran, and
+// runs nothing else. Only then does the loss of such a worker count.
+//
+// The worker has to confirm, because no leader can know what else a worker has: its other jobs may be from other
+// partitions or queues. The loss of any other worker always counts, or a crashing record would never become a dead letter.
+
+const (
+	// lossesToIsolate is after how many lost workers in a row a record runs alone.
+	lossesToIsolate = 2
+	// leastIsolatedLimit is the lowest delivery limit with isolation. Whoever sets a lower one wants few deliveries.
+	leastIsolatedLimit = 3
+)
+
+// Worker is what the partition knows about the program behind a member.
+type Worker struct {
+	Name string // for the history; at most queuewire.MaxWorkerBytes
+	// Isolates says that the worker honours Delivery.Alone.
+	Isolates bool
+	// Take is the hash of the id with which the worker can abandon the take of a lease, or 0.
+	Take uint64
+}
+
+// IsLastAttempt reports whether the failure of an attempt, counted from 1, would reach a delivery limit, so that
+// a worker which does not isolate should not run it together with other such attempts.
+func IsLastAttempt(attempt, limit int) bool { return limit >= leastIsolatedLimit && attempt >= limit }
+
+// isolates reports whether the group's settings let a worker isolate records.
+func (p *Partition) isolates(w *Worker) bool {
+	limit := p.cfg.DeliveryLimit
+	return w.Isolates && p.cfg.RecordsAttempts && !p.cfg.NoRenewal && (limit <= 0 || limit >= leastIsolatedLimit)
+}
+
+// runsAlone reports whether a worker is told to run the records of r alone.
+func (p *Partition) runsAlone(r *run, w *Worker) bool {
+	return r.losses >= lossesToIsolate && p.isolates(w)
+}
+
+// forgives reports whether the loss of an acquired run's worker may be the fault of another record.
+func (p *Partition) forgives(r *run) bool {
+	w := &r.owner.worker
+	return p.isolates(w) && (!p.runsAlone(r, w) || r.waits)
+}
+
+func (p *Partition) noteLosses(r *run, change lossChange) {
+	switch {
+	case change == clearLosses:
+		r.losses = 0
+	case change == addLoss && p.cfg.RecordsAttempts:
+		r.losses = min(r.losses+1, lossesToIsolate)
+	}
+}
+
+// mostTogether returns how many records of a run may be delivered together to a worker, or 0 for no limit.
+//
+// For a worker that does not isolate, the number falls as the attempts rise, as in Kafka. Otherwise one record that
+// crashes its worker would use up the deliveries of all the records that come with it.
+func (p *Partition) mostTogether(r *run, w *Worker) int64 {
+	limit := p.cfg.DeliveryLimit
+	switch {
+	case p.runsAlone(r, w):
+		return 1
+	case p.isolates(w), limit <= 0, p.cfg.LimitAtTake: // callers of SQS expect full responses
+		return 0
+	case IsLastAttempt(r.attempts()+1, limit):
+		return 1
+	}
+	threshold := max(2, (limit+1)/2)
+	if over := r.attempts() - threshold; over >= 0 {
+		return max(1, r.size()>>min(over+1, 62))
+	}
+	return 0
+}

@@ -1,0 +1,247 @@
+package share
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Every delivery ends in endAttempt, with one outcome. The table below is the only place that says what an outcome
+// means for the record.
+
+// rule is a row of the table.
+type rule struct {
+	fate  fate
+	limit limitKind
+	// backoff says that the record waits before its retry, and may go behind the others (behind.go). An
+	// acknowledgement with a delay of its own overrides the wait.
+	backoff bool
+	losses  lossChange
+}
+
+// fate is what becomes of the record.
+type fate uint8
+
+const (
+	retried      fate = iota // unless it has reached a limit; then it becomes a dead letter
+	finished                 // it is never delivered again
+	deadLettered             // at once
+)
+
+// limitKind is the limit towards which a delivery counts.
+type limitKind uint8
+
+const (
+	noLimit           limitKind = iota // the delivery is taken back from the delivery count
+	deliveryLimit                      // Config.DeliveryLimit
+	interruptionLimit                  // MaxInterruptions
+)
+
+// lossChange is the effect on the number of workers that were lost in a row while they had the record (isolation.go).
+type lossChange uint8
+
+const (
+	keepLosses  lossChange = iota // the attempt proves nothing
+	addLoss                       // the record may have crashed its worker
+	clearLosses                   // a worker has survived the record
+)
+
+var rules = [...]rule{
+	queuewire.OutcomeSucceeded:   {fate: finished},
+	queuewire.OutcomeCancelled:   {fate: finished},
+	queuewire.OutcomeRejected:    {fate: deadLettered, limit: deliveryLimit},
+	queuewire.OutcomeFailed:      {limit: deliveryLimit, backoff: true, losses: clearLosses},
+	queuewire.OutcomeTimedOut:    {limit: deliveryLimit, backoff: true, losses: clearLosses},
+	queuewire.OutcomeWorkerLost:  {limit: deliveryLimit, backoff: true, losses: addLoss},
+	queuewire.OutcomeInterrupted: {limit: interruptionLimit, backoff: true},
+	queuewire.OutcomeSnoozed:     {limit: noLimit, losses: clearLosses},
+	queuewire.OutcomeNotStarted:  {limit: noLimit},
+}
+
+// forgivenLoss replaces the row of OutcomeWorkerLost if another record may have caused the loss (Partition.forgives).
+var forgivenLoss = rule{limit: interruptionLimit, losses: addLoss}
+
+// Deliveries that count towards the interruption limit stay in the delivery count, because their work may be repeated.
+const (
+	// MaxInterruptions ends a record that makes each of its workers stop, if the group has a delivery limit.
+	MaxInterruptions = 100
+	// interruptionsOfFailure is how many interruptions hold a record back as much as one failure does.
+	interruptionsOfFailure = 5
+)
+
+func interruptedText(count int8) string {
+	return fmt.Sprintf("its workers have stopped %d times without finishing it; the limit is %d", count, MaxInterruptions)
+}
+
+// The error messages of OutcomeWorkerLost.
+const (
+	lockExpiredText  = "the worker did not answer before its lock expired"
+	sessionEndedText = "the worker did not answer before its connection or session ended"
+)
+
+// attempts returns the deliveries that count towards the delivery limit.
+func (r *run) attempts() int { return int(r.deliveries) - int(r.interruptions) }
+
+// suspicion is attempts for the backoff and the place in the queue. It grows slowly with interruptions, so
+// that a record which stops its workers lets the others pass long before these reach MaxInterruptions.
+func (r *run) suspicion() int { return r.attempts() + int(r.interruptions)/interruptionsOfFailure }
+
+// usedUp reports whether the records of a run have had all their deliveries.
+func (p *Partition) usedUp(r *run) bool {
+	return p.cfg.DeliveryLimit > 0 && (r.attempts() >= p.cfg.DeliveryLimit || r.interruptions >= MaxInterruptions)
+}
+
+// endAttempt ends the delivery of the acquired records from first to last.
+func (p *Partition) endAttempt(first, last int64, outcome queuewire.Outcome, o *Options) {
+	if rules[outcome].fate == finished {
+		p.change(first, last, (*run).finish)
+		return
+	}
+	for offset := first; offset <= last; {
+		r := p.runs.at(offset)
+		s := span{offset, min(r.last, last)}
+		row := &rules[outcome]
+		if outcome == queuewire.OutcomeWorkerLost && p.forgives(r) {
+			row = &forgivenLoss
+		}
+		p.account(s, outcome, row, o)
+		if row.fate == deadLettered {
+			p.giveUp(s.first, s.last, Rejected, o.Reason)
+		} else {
+			p.retry(s, outcome, row, o)
+		}
+		offset = s.last + 1
+	}
+}
+
+// account applies a row to the counts of the records s, which are in one run, and adds the attempt to their history.
+// The caller changes their state next, which causes the write.
+func (p *Partition) account(s span, outcome queuewire.Outcome, row *rule, o *Options) {
+	p.changeInMemory(s.first, s.last, func(r *run) {
+		if r.accounted {
+			return
+		}
+		switch row.limit {
+		case noLimit:
+			r.deliveries--
+		case interruptionLimit:
+			r.interruptions = min(r.interruptions+1, MaxInterruptions)
+		case deliveryLimit: // Acquire has counted it
+		}
+		p.noteLosses(r, row.losses)
+		if outcome != queuewire.OutcomeNotStarted && !o.NotStarted && !r.owner.looks {
+			p.record(r, outcome, row.limit == deliveryLimit, o)
+		}
+	})
+}
+
+// interruptLocked accounts for an interruption now, but leaves the records locked, because the work may go on.
+func (p *Partition) interruptLocked(first, last int64, o *Options) {
+	for offset := first; offset <= last; {
+		r := p.runs.at(offset)
+		s := span{offset, min(r.last, last)}
+		if r.attempts() > 0 { // a call that is repeated at a leader without Config.RecordsAttempts must not make it negative
+			p.account(s, queuewire.OutcomeInterrupted, &rules[queuewire.OutcomeInterrupted], o)
+		}
+		p.change(s.first, s.last, func(r *run) { r.accounted = true })
+		offset = s.last + 1
+	}
+}
+
+// retry makes the records s of one run available again, or gives them up if they have reached a limit.
+func (p *Partition) retry(s span, outcome queuewire.Outcome, row *rule, o *Options) {
+	p.released = p.round
+	if s.first < p.logStart {
+		p.change(s.first, min(s.last, p.logStart-1), (*run).finish)
+		s.first = p.logStart
+	}
+	if s.first > s.last {
+		return
+	}
+	r := p.runs.at(s.first)
+	expired := r.expired
+	if row.limit != noLimit && p.usedUp(r) && !p.cfg.LimitAtTake {
+		p.giveUp(s.first, s.last, DeliveryLimitReached, p.finalReason(r, outcome, o))
+	} else {
+		p.requeue(r, s, outcome, row, o)
+	}
+	if expired {
+		p.expire(s)
+	}
+}
+
+// requeue makes the records s of the run r available, now or after a delay.
+func (p *Partition) requeue(r *run, s span, outcome queuewire.Outcome, row *rule, o *Options) {
+	var wait time.Duration
+	behind := false
+	together := r.owner.records > 1
+	switch {
+	case outcome == queuewire.OutcomeSnoozed:
+		// No limit ends snoozing, so a few records could otherwise take all the time of the members for ever.
+		wait = max(o.Delay, time.Millisecond)
+		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !o.InPlace && !r.expired
+		together = false
+	case row.backoff:
+		wait = o.Delay
+		if wait == 0 && p.cfg.Backoff != nil {
+			wait = p.cfg.Backoff(max(r.suspicion(), 1))
+		}
+		behind = p.goesBehind(r) && (row.limit == deliveryLimit || wait != None)
+	}
+	reason := p.failureOf(reasonAfter(r, outcome, o))
+	since := r.since
+	p.change(s.first, s.last, func(r *run) {
+		r.end(Available)
+		r.notBefore = p.heldFor(wait)
+		r.reason = reason
+		if outcome == queuewire.OutcomeSnoozed {
+			r.cause |= snoozed
+		}
+	})
+	if behind {
+		p.putBehind(s.first, s.last, since, together)
+	}
+}
+
+// reasonAfter returns the error text that stays with the records of a run. Only a failure replaces the earlier one.
+func reasonAfter(r *run, outcome queuewire.Outcome, o *Options) string {
+	switch {
+	case outcome == queuewire.OutcomeFailed, outcome == queuewire.OutcomeTimedOut:
+		return o.Reason
+	case outcome == queuewire.OutcomeSnoozed && o.Refused:
+		return cmp.Or(o.Reason, r.reason)
+	case outcome == queuewire.OutcomeInterrupted && r.interruptions >= interruptionsOfFailure:
+		return interruptedText(r.interruptions)
+	case outcome == queuewire.OutcomeWorkerLost && r.reason == queuewire.RanTooLong:
+		return "" // Stand takes that text for the end of the latest attempt
+	}
+	return r.reason
+}
+
+// finalReason returns the error text of the dead letter of a run that has reached a limit.
+func (p *Partition) finalReason(r *run, outcome queuewire.Outcome, o *Options) string {
+	switch {
+	case outcome != queuewire.OutcomeWorkerLost:
+		return reasonAfter(r, outcome, o)
+	case r.reason != "":
+		return o.Reason + "; the previous error was: " + r.reason
+	case r.owner.worker.Isolates:
+		return o.Reason
+	}
+	return "" // Kafka's clients get Kafka's text
+}
+
+// abandon ends the delivery of a run whose member has not answered, and adds it to counter unless it was stopped.
+func (p *Partition) abandon(r *run, counter *int64, why string) {
+	switch {
+	case r.stop != 0:
+		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
+	case r.owner.looks:
+		p.acknowledge(r.first, r.last, Release, &Options{NotStarted: true})
+	default:
+		*counter += r.size()
+		p.endAttempt(r.first, r.last, queuewire.OutcomeWorkerLost, &Options{Reason: why})
+	}
+}

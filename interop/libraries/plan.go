@@ -15,6 +15,7 @@ type Plan struct {
 	Messages    []Message `json:"messages,omitempty"`
 	Traceparent string    `json:"traceparent,omitempty"` // of the publisher's span
 	Concurrency int       `json:"concurrency"`
+	GraceMillis int       `json:"grace_ms,omitempty"` // the grace period of a shutdown; 0: the library's default
 	Gate        string    `json:"gate,omitempty"`     // a file, which ends a Stream when it exists
 	Database    string    `json:"database,omitempty"` // a URL
 	Table       string    `json:"table,omitempty"`
@@ -52,11 +53,19 @@ type Message struct {
 	Priority     uint8  `json:"priority,omitempty"`
 }
 
-// Task is the value of a job. Its handler first prints "start NAME DELIVERIES JOB TRACEPARENT".
+// Task is the value of a job. Its handler takes these steps:
+//
+//  1. It prints "start NAME DELIVERIES JOB TRACEPARENT", and then "attempt NAME ATTEMPT" on a second line.
+//  2. It fails like [Fail] if ATTEMPT is at most Failures.
+//  3. It sleeps for SleepMillis.
+//  4. It carries out Do.
 type Task struct {
 	Name string `json:"name"`
 	Do   Action `json:"do,omitempty"`   // empty: return
 	Gate string `json:"gate,omitempty"` // a file; the gate is open when it exists
+
+	Failures    int `json:"failures,omitempty"`
+	SleepMillis int `json:"sleep_ms,omitempty"`
 }
 
 // Action is what a handler does with a Task.
@@ -68,6 +77,16 @@ const (
 	Reject     Action = "reject"      // with the reason "no such customer"
 	RetryLater Action = "retry-later" // after an hour
 	Snooze     Action = "snooze"      // for 100 ms, unless the gate is open
-	// Hold waits for the gate. If the library stops the job, it prints "stopped NAME CODE", with the HTTP API's code.
+	// Hold waits for the gate. If the library stops the job, it prints "stopped NAME CODE", and fails. CODE is
+	// lease_ended, cancelled or ran_too_long as in the HTTP API, or shutdown at the end of the grace period.
 	Hold Action = "hold"
+	// Throw calls a function named feedPaper or feed_paper, which throws an error of the driver's own type PaperJam
+	// with the message "tray 2". In Go it panics with that error.
+	Throw Action = "throw"
+	// Yield waits until the library signals that a shutdown has begun, and then snoozes the job for an hour.
+	Yield Action = "yield"
+	// Crash kills the driver's process with SIGKILL.
+	Crash Action = "crash"
+	// Hang never returns, and ignores the library's request to stop.
+	Hang Action = "hang"
 )

@@ -27,7 +27,7 @@ type BatchHandler func(ctx context.Context, batch []*Message) Failed
 
 // SubscribeBatch is like [Client.Subscribe] for a handler that works on several messages together.
 //
-// A message that comes again is handed over alone. So if one bad message makes its whole batch
+// A message that has failed is handed over alone. So if one bad message makes its whole batch
 // fail, the others are done the next time, and only the bad one becomes a dead letter. The
 // handler's context ends if any message of its batch is lost or stopped. If one is cancelled, the
 // others that fail come again, and their deliveries do not count.
@@ -53,6 +53,9 @@ func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler Batch
 		if running.Err() != nil {
 			giveBack(batch, notStarted)
 		} else if len(batch) > 0 {
+			if o.Timeout > 0 {
+				defer c.failIfHung(&o, batch...).Stop()
+			}
 			c.handleBatch(running, batch, handler, &o)
 		}
 	})
@@ -61,7 +64,7 @@ func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler Batch
 // gather adds messages to the first of a batch until it is full or the time is over.
 func (b *buffer) gather(first *Message, o *Options) []*Message {
 	batch := append(make([]*Message, 0, o.BatchSize), first)
-	if first.Deliveries() > 1 {
+	if first.Attempt() > 1 || first.in.alone {
 		return batch
 	}
 	timer := time.NewTimer(o.BatchWait)
@@ -96,7 +99,7 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		err := panicError(cause)
 		c.log.Error("a handler has panicked; its batch comes again, one by one", "cause", cause, "stack", string(debug.Stack()), "messages", len(batch), "first", batch[0])
 		for _, m := range batch {
-			m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries()), reason: err.Error()})
+			m.decide(o.verdictAfter(ctx, m, err))
 		}
 		end(err)
 	}()
@@ -117,7 +120,7 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		if cancelled && err != nil && !isVerdict(err) { // drivers often do not wrap the context's error
 			m.GiveBack()
 		}
-		c.conclude(m, err, o)
+		c.conclude(ctx, m, err, o)
 	}
 	if known < len(failed) {
 		c.log.Error("a batch handler names messages as failed that are not of its batch", "queue", batch[0].Topic, "count", len(failed)-known)

@@ -51,6 +51,13 @@ func (b *buffer) close() []*Message {
 	return b.rest()
 }
 
+// drain removes and returns the messages that nobody has taken.
+func (b *buffer) drain() []*Message {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.rest()
+}
+
 // tell wakes those who wait for a change. The caller holds mu.
 func (b *buffer) tell() {
 	if b.mu.changed != nil {
@@ -119,7 +126,7 @@ func (b *buffer) claim() (found *delivery, more bool) {
 	return found, found.fresh() > 1 || slices.ContainsFunc(b.mu.all, func(d *delivery) bool { return d != found && d.fresh() > 0 })
 }
 
-// takeFresh adds messages that were not delivered before to a batch. It returns nil if the batch ends
+// takeFresh adds messages in their first attempt to a batch. It returns nil if the batch ends
 // with that, or else what is closed when others have come.
 func (b *buffer) takeFresh(batch *[]*Message, size int) <-chan struct{} {
 	b.mu.Lock()

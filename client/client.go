@@ -87,6 +87,7 @@ type Client struct {
 	producer *kgo.Client
 	groups   *groupcall.Sender // over producer
 	nodes    *silence.Watch    // of all its connections
+	isolator *isolator         // shared by the clients of the process
 	dials    dialErrors
 	free     stack // of messages to use next
 	used     stack // of messages that are stored; it becomes free when that one is empty
@@ -109,7 +110,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.Brokers = []string{"localhost:9092"}
 	}
 	cfg.Brokers = addresses(cfg.Brokers)
-	c := &Client{cfg: cfg, log: cfg.Logger, tracer: newTracer(cfg.Tracer), nodes: silence.NewWatch(nil)}
+	c := &Client{cfg: cfg, log: cfg.Logger, tracer: newTracer(cfg.Tracer), nodes: silence.NewWatch(nil), isolator: isolatorForClient()}
 	if c.log == nil {
 		c.log = slog.Default()
 	}

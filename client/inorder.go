@@ -47,8 +47,10 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 var errMadeAgain = errors.New("the topic was made again")
 
 func (c *Client) readInOrder(ctx context.Context, topic string, handler Handler, o Options) (err error) {
-	running, kill := context.WithCancel(context.WithoutCancel(ctx))
-	defer kill()
+	reading, stop := context.WithCancel(ctx)
+	defer stop()
+	running, stopHandlers := handlerContext(reading)
+	defer stopHandlers()
 	r := &reader{client: c, handler: handler, o: &o, running: running, slots: make(chan struct{}, o.Concurrency)}
 	r.mu.lanes = map[int32]*lane{}
 	r.kafka, err = c.connect(kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(topic), kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(time.Second),
@@ -57,7 +59,6 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler Handler,
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
 	defer r.kafka.CloseAllowingRebalance()
-	reading, stop := context.WithCancel(ctx)
 	watched := make(chan error, 1)
 	go func() {
 		defer stop()
@@ -67,7 +68,7 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler Handler,
 	stop()
 	err = cmp.Or(<-watched, err)
 	if o.Grace > 0 {
-		defer time.AfterFunc(o.Grace, kill).Stop()
+		defer time.AfterFunc(o.Grace, stopHandlers).Stop()
 	}
 	r.end(nil)
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)

@@ -46,6 +46,8 @@ type JobState struct {
 	Worker      string    // who has it
 	WaitsFor    string    // why it is not delivered
 	LastFailure string    // the reason of its last failed delivery, or why it is dead
+	// History is set by [Jobs.Get]. It is nil if the job has had no attempt or is finished, and with Fanfold 0.5.
+	History *History
 }
 
 // Job is a message of a queue, with what has become of it.
@@ -230,7 +232,7 @@ func jobOf(w *queuewire.Job) *Job {
 func jobStateOf(w *queuewire.JobState) JobState {
 	s := JobState{
 		Group: w.Group, State: w.State.String(), Deliveries: int(w.Deliveries), Worker: cmp.Or(w.Worker, w.Member),
-		WaitsFor: w.WaitsFor, LastFailure: w.Failure,
+		WaitsFor: w.WaitsFor, LastFailure: w.Failure, History: historyOf(w.History),
 	}
 	if w.UntilMillis != 0 {
 		s.Until = time.UnixMilli(w.UntilMillis)

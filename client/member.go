@@ -36,6 +36,11 @@ type member struct {
 	ready            *buffer
 	outage           outage // of join, and then of followLeaders
 
+	// These are set before join, and are nil for a Receiver.
+	pool     *pool
+	isolator *isolator
+	active   context.Context // ends when the shutdown begins
+
 	ctx    context.Context // its end ends everything at once
 	cancel context.CancelFunc
 	ended  chan struct{}  // closed when all goroutines have ended

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -66,6 +67,8 @@ type incoming struct {
 
 	unsnoozed bool          // its snooze was sent as a release; guarded by the source
 	stop      atomic.Uint32 // an index in stops
+	uncounted int8          // earlier deliveries that do not count towards the delivery limit
+	alone     bool          // it is suspected of crashing workers (isolation.go)
 	began     time.Duration // when the work on it was first seen, from when it came; 0: not yet; guarded by the source
 }
 
@@ -107,15 +110,17 @@ const (
 
 // verdict is what a worker says about a message.
 type verdict struct {
-	kind   kind
-	delay  time.Duration // of release and snooze; 0: as the group has it; atOnce, notStarted: none
-	reason string        // of release and reject
-	in     *transaction  // of acceptIn
+	kind    kind
+	delay   time.Duration       // of release and snooze; 0: as the group has it; atOnce, notStarted, interrupted: none
+	reason  string              // of release and reject
+	failure *queuewire.JobError // of release and reject, for the history; nil: the reason says everything
+	in      *transaction        // of acceptIn
 }
 
 const (
-	atOnce     time.Duration = -1 // releases a message without the group's backoff
-	notStarted time.Duration = -2 // the same, and its delivery does not count
+	atOnce      time.Duration = -1 // releases a message without the group's backoff
+	notStarted  time.Duration = -2 // the same, and its delivery does not count
+	interrupted time.Duration = -3 // the same, but the work had begun
 )
 
 // noteHeaders takes what the headers of a delivered message say about it.
@@ -128,6 +133,8 @@ func (m *Message) noteHeaders() {
 			m.ID, m.in.hadID = string(h.Value), true
 		case h.Key == headerAfter && len(h.Value) > 0:
 			m.in.delay = &h.Value[0]
+		case h.Key == queuewire.DeadHistory: // it is the broker's, and a handler could forward it
+			m.Headers = slices.Delete(m.Headers, i, i+1)
 		}
 	}
 }
@@ -175,6 +182,18 @@ func (m *Message) Deliveries() int {
 	}
 	return int(m.in.tries)
 }
+
+// Attempt returns the number of this attempt, from 1, as the queue's delivery limit counts it. Unlike
+// [Message.Deliveries], it leaves out deliveries that a shutdown has interrupted, or whose worker was lost
+// through no fault of the message. With a [Receiver], Apache Kafka or Fanfold 0.5, the two are equal.
+func (m *Message) Attempt() int {
+	if m.in == nil {
+		return 0
+	}
+	return m.in.attempt()
+}
+
+func (m *incoming) attempt() int { return max(int(m.tries)-int(m.uncounted), 1) }
 
 // Deadline returns until when the message is this worker's alone. While a handler runs, it is
 // extended before that. It is zero for a message that no queue has delivered.

@@ -50,6 +50,8 @@ type delivery struct {
 	listed   atomic.Uint32 // 1: it is among the partition's dirty ones
 	begun    atomic.Int32  // so many messages were taken, from the first on; more than there are: all
 
+	hasSuspect bool // one of the messages must run alone
+
 	// These are guarded by the mutex of the buffer.
 	claimed bool  // a worker takes its messages
 	seen    int32 // what begun was when another worker looked
@@ -100,7 +102,7 @@ func (d *delivery) take() *Message {
 	}
 }
 
-// takeFresh is take for messages that were not delivered before. again says that the next one was.
+// takeFresh is take for messages in their first attempt. again says that the next one is in a later attempt.
 func (d *delivery) takeFresh() (m *Message, again bool) {
 	for {
 		i := d.begun.Load()
@@ -108,7 +110,7 @@ func (d *delivery) takeFresh() (m *Message, again bool) {
 			return nil, false
 		}
 		in := &d.states[i]
-		if in.tries > 1 && in.state.Load() == held {
+		if in.attempt() > 1 && in.state.Load() == held {
 			return nil, true
 		}
 		if d.begun.CompareAndSwap(i, i+1) && in.state.CompareAndSwap(held, working) {

@@ -45,7 +45,7 @@ func (m *member) room(s *session) int {
 	f := &m.flow
 	f.Lock()
 	defer f.Unlock()
-	if f.halted {
+	if f.halted || m.isolator.paused() {
 		return 0
 	}
 	m.measure(time.Now())
@@ -168,7 +168,13 @@ func (m *member) deliver(asked int, all []*delivery) {
 		for _, m := range d.part.handledBefore(d) {
 			m.decide(verdict{kind: accept})
 		}
+		if d.hasSuspect {
+			m.isolateSuspects(d)
+		}
 	}
 	m.returned(asked, got)
 	giveBack(m.ready.add(all), notStarted)
+	if m.isolator.paused() {
+		giveBack(m.ready.drain(), notStarted)
+	}
 }

@@ -16,6 +16,9 @@ type Receiver struct {
 
 // Receive begins to take messages of a queue. [Options.Concurrency] is how many messages the
 // program has at a time. The options for handlers have no effect.
+//
+// A Receiver cannot know what else the program does, so it does not run messages alone as [Client.Subscribe]
+// does. If the program crashes, that counts as an attempt of each message that it had.
 func (c *Client) Receive(ctx context.Context, queue string, options Options) (*Receiver, error) {
 	o, err := options.withDefaults(queue)
 	if err != nil {
@@ -65,32 +68,29 @@ func (r *Receiver) Next(ctx context.Context) (*Message, error) {
 }
 
 // Close says what is left to say, and gives messages back that the program has said nothing
-// about. It returns the context's error if the brokers have not answered until then. Further calls
+// about. That counts as an attempt, unless the program calls [Message.Interrupt] first. It returns the context's error if the brokers have not answered until then. Further calls
 // do nothing.
 func (r *Receiver) Close(ctx context.Context) error {
 	r.closed.Do(func() {
 		r.member.stop()
-		r.member.giveBackAll()
+		giveBack(r.member.messagesIn(given), atOnce)
 		r.member.close(ctx)
 	})
 	return ctx.Err()
 }
 
-// giveBackAll releases what the program still has.
-func (m *member) giveBackAll() {
-	m.mu.Lock()
-	var all []*Message
-	for _, p := range m.mu.parts {
+// messagesIn returns the unfinished messages that are in a state.
+func (m *member) messagesIn(state uint32) (all []*Message) {
+	for _, p := range m.partitions() {
 		p.mu.Lock()
 		for _, d := range p.mu.open {
 			for i := range d.messages {
-				if d.states[i].state.Load() == given {
+				if d.states[i].state.Load() == state {
 					all = append(all, &d.messages[i])
 				}
 			}
 		}
 		p.mu.Unlock()
 	}
-	m.mu.Unlock()
-	giveBack(all, atOnce)
+	return all
 }

@@ -4,7 +4,13 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 )
+
+// stopWithin is how long a handler may take to return after its context has ended. Then it is taken for hung.
+const stopWithin = 5 * time.Second
+
+const ignoredStopText = "the handler was told to stop, and has not returned"
 
 // worker has the context for the handlers that one goroutine calls. They share it until a message is
 // lost, so that a message costs no context of its own.
@@ -21,6 +27,13 @@ func (w *worker) context(parent context.Context) context.Context {
 	return w.ctx
 }
 
+// close releases the context of a worker that calls no more handlers.
+func (w *worker) close() {
+	if w.cancel != nil {
+		w.cancel(nil)
+	}
+}
+
 // inHandlers has the messages of queues that are in a handler, in all clients of this process. It is
 // spread over many locks by offset.
 var inHandlers [1024]runs
@@ -33,10 +46,23 @@ type runs struct {
 // run is a message in a handler.
 type run struct {
 	message   *incoming
+	ctx       context.Context
 	cancel    context.CancelCauseFunc
+	stoppedAt time.Time     // when ignoresStop first saw that ctx has ended
 	over      chan struct{} // closed when the handler has returned; nil: nobody waits for that
-	abandoned bool          // the message is stopped, its lock is over, and its member still counts it
+	abandoned bool          // the handler hangs, the attempt is over, and its member still counts it
 }
+
+// ignoresStop reports whether the handler should have returned by now. The caller holds the lock.
+func (r *run) ignoresStop(now time.Time) bool {
+	if r.stoppedAt.IsZero() && r.ctx.Err() != nil {
+		r.stoppedAt = now
+	}
+	return r.abandoned || !r.stoppedAt.IsZero() && now.Sub(r.stoppedAt) >= stopWithin
+}
+
+// member returns the member that has a message of a queue.
+func (m *incoming) member() *member { return m.source.(*delivery).part.member }
 
 func runsOf(m *incoming) *runs { return &inHandlers[uint64(m.at)%uint64(len(inHandlers))] }
 
@@ -51,18 +77,18 @@ func (m *incoming) sameAs(other *incoming) bool {
 
 // enter notes that a handler begins with a message. If an earlier delivery of it is still in a
 // handler, that one is lost: enter ends its context and waits for it. It returns false if the message
-// is lost or stopped itself, or if the worker's context or stop ends first.
+// is lost or stopped itself, if the process is paused for another message, or if the wait fails.
 func (w *worker) enter(m *incoming, stop <-chan struct{}) bool {
 	r := runsOf(m)
 	for {
 		r.Lock()
-		if m.state.Load() == lost || m.stopped() != nil {
+		if m.state.Load() == lost || m.stopped() != nil || !m.alone && m.member().isolator.paused() {
 			r.Unlock()
 			return false
 		}
 		i := slices.IndexFunc(r.all, func(o run) bool { return !o.abandoned && m.sameAs(o.message) })
 		if i < 0 {
-			r.all = append(r.all, run{message: m, cancel: w.cancel})
+			r.all = append(r.all, run{message: m, ctx: w.ctx, cancel: w.cancel})
 			r.Unlock()
 			return true
 		}
@@ -77,14 +103,31 @@ func (w *worker) enter(m *incoming, stop <-chan struct{}) bool {
 			return false
 		}
 		theirs.superseded(other.message)
-		select {
-		case <-other.over:
-		case <-w.ctx.Done():
-			return false
-		case <-stop:
+		if m.alone { // the isolator has waited for that handler already, and the whole process waits now
+			other.message.giveUp(verdict{kind: release, reason: ignoredStopText})
+		}
+		if !w.awaitEarlier(&other, time.Duration(mine.session.maxRunning.Load()), stop) {
 			return false
 		}
 	}
+}
+
+// awaitEarlier waits for the handler of an earlier delivery, and returns false if the worker's context or stop ends
+// first. It also does so after the queue's maximum running time, unless that is 0, because the handler then hangs.
+func (w *worker) awaitEarlier(earlier *run, maxRunning time.Duration, stop <-chan struct{}) bool {
+	var hangs <-chan time.Time
+	if maxRunning > 0 {
+		hangs = time.After(maxRunning + stopWithin)
+	}
+	select {
+	case <-earlier.over:
+		return true
+	case <-hangs:
+		earlier.message.giveUp(verdict{kind: release, reason: ignoredStopText})
+	case <-w.ctx.Done():
+	case <-stop:
+	}
+	return false
 }
 
 // find returns the index of a message, or -1. The caller holds the lock.
@@ -104,7 +147,7 @@ func (m *incoming) leave() {
 		close(left.over)
 	}
 	if left.abandoned {
-		member := m.source.(*delivery).part.member
+		member := m.member()
 		member.abandoned.Add(-1)
 		member.finished(1)
 	}
@@ -124,16 +167,24 @@ func (m *incoming) abandon() bool {
 	r.Lock()
 	defer r.Unlock()
 	i := r.find(m)
-	if i < 0 {
+	if i < 0 || r.all[i].abandoned {
 		return false
 	}
 	r.all[i].abandoned = true
-	m.source.(*delivery).part.member.abandoned.Add(1)
+	m.member().abandoned.Add(1)
 	if over := r.all[i].over; over != nil {
 		close(over)
 		r.all[i].over = nil
 	}
 	return true
+}
+
+// giveUp abandons the handler of a message, and ends the attempt with a verdict unless it has ended already.
+func (m *incoming) giveUp(v verdict) {
+	if m.abandon() {
+		m.member().done.Add(-1) // the end of the attempt frees a slot, but the handler keeps it until leave
+	}
+	m.decide(v)
 }
 
 // interrupt ends the context of the handler that has a message, if there is one.

@@ -17,6 +17,9 @@ func (s *session) sendFetch(parts []*partition, answers []told, room int) {
 	req.GroupID, req.MemberID, req.ShareSessionEpoch = &m.group, &m.id, s.epoch
 	queuewire.SelfPaced(&req.UnknownTags)
 	queuewire.ReportsStarts(&req.UnknownTags)
+	if m.isolator != nil {
+		queuewire.Isolates(&req.UnknownTags)
+	}
 	if s.epoch == 0 {
 		host, program := thisProgram()
 		queuewire.SetProgram(&req.UnknownTags, host, program)
@@ -155,6 +158,9 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 	switch {
 	case a.delay == notStarted:
 		queuewire.NotStarted(tags)
+	case a.delay == interrupted:
+		queuewire.Interrupted(tags)
+		queuewire.Delay(tags, 0)
 	case a.delay == atOnce:
 		queuewire.Delay(tags, 0)
 	case a.delay > 0:
@@ -168,6 +174,9 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 	}
 	if a.in != nil {
 		queuewire.In(tags, a.in.id, a.in.producer, a.in.epoch)
+	}
+	if a.failure != nil {
+		queuewire.SetError(tags, *a.failure)
 	}
 	if a.reason != "" {
 		queuewire.Reason(tags, a.reason[:min(len(a.reason), queuewire.MaxReasonBytes)])

@@ -23,8 +23,10 @@ func Snooze(d time.Duration) error { return snoozing{d} }
 //
 // Apache Kafka cannot snooze. There it is a [Message.Nack] that counts. The client logs
 // that, and [Message.Wait] returns [errors.ErrUnsupported].
-func (m *Message) Snooze(d time.Duration) {
-	m.decide(verdict{kind: snooze, delay: max(d, time.Millisecond)})
+func (m *Message) Snooze(d time.Duration) { m.decide(snoozeFor(d)) }
+
+func snoozeFor(d time.Duration) verdict {
+	return verdict{kind: snooze, delay: max(d, time.Millisecond)}
 }
 
 const noSnooze = "the brokers cannot snooze, so the delivery counts as failed"

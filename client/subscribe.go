@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"runtime/debug"
 	"time"
 
@@ -16,7 +18,8 @@ import (
 // The context has the values of the one that Subscribe was called with. It does not end with
 // that one, but when [Options.Grace] or [Options.Timeout] is over, or when the message is lost:
 // then its [context.Cause] is [ErrLost], and another worker may have the message. It also ends with
-// [ErrCancelled] or [ErrRanTooLong].
+// [ErrCancelled] or [ErrRanTooLong]. At the end of the grace period its cause is [ErrShutdown], and
+// [ShuttingDown] reports when that period begins.
 type Handler func(ctx context.Context, m *Message) error
 
 // Options say how to work on a queue. The zero value is ready to use.
@@ -27,18 +30,20 @@ type Options struct {
 	Group string
 	// Concurrency is how many handlers run at a time. Zero means 1.
 	Concurrency int
-	// Backoff says how long a message waits after a failed delivery. It is told which one that
-	// was, from 1 on. Nil means the queue's backoff. If the queue has none, it means 1 s, 4 s,
+	// Backoff says how long a message waits after a failed delivery. Its argument is the
+	// [Message.Attempt]. Nil means the queue's backoff. If the queue has none, it means 1 s, 4 s,
 	// 16 s and so on, up to 10 minutes.
 	Backoff func(delivery int) time.Duration
 	// Grace is how long handlers may go on after the context of Subscribe has ended. Then their
-	// own context ends. Zero means that it never does.
+	// own context ends with [ErrShutdown]. Zero means that it never does. Subscribe and SubscribeBatch
+	// wait five more seconds, and then interrupt the messages of the remaining handlers and return.
 	Grace time.Duration
 	// BatchSize and BatchWait are for SubscribeBatch: the most messages of a batch, and how long
 	// to wait for more after the first one. Zero means 100 messages and 100 ms.
 	BatchSize int
 	BatchWait time.Duration
-	// Timeout is how long a handler may take. Then its context ends. Zero means no limit.
+	// Timeout is how long a handler may take. Then its context ends. Zero means no limit. In a queue,
+	// the attempt fails if the handler has still not returned five seconds later.
 	Timeout time.Duration
 	// RequireQueue returns [ErrNoQueue] if the group does not work on the topic yet. Without it, a
 	// misspelt Group makes a new queue, which runs all old messages of the topic again. SubscribeInOrder
@@ -114,6 +119,9 @@ func RetryAfter(d time.Duration, err error) error {
 // messages, waits for the handlers that run, and returns nil when the broker knows what they
 // have done. While a handler runs, its message stays its own, up to [QueueOptions.MaxRunningTime].
 //
+// A message whose last two workers were lost may be what crashes them, so it runs alone: all calls of
+// Subscribe and SubscribeBatch in the process finish their handlers, and pause until it has run.
+//
 // If no broker can be reached, Subscribe waits until there is one. It returns the errors that
 // waiting cannot cure: a wrong login, wrong TLS, missing rights, a group that is no share group, a
 // queue that was deleted, and a topic that is missing or has been gone for ten seconds.
@@ -132,6 +140,9 @@ func (c *Client) Subscribe(ctx context.Context, queue string, handler Handler, o
 			return
 		}
 		defer m.in.leave()
+		if o.Timeout > 0 {
+			defer c.failIfHung(&o, m).Stop()
+		}
 		c.handle(running, m, handler, &o)
 	})
 }
@@ -141,16 +152,21 @@ func (c *Client) subscribe(ctx context.Context, m *member, o *Options, work func
 	if o.Backoff == nil {
 		o.Backoff = m.usualBackoff()
 	}
-	running, kill := context.WithCancel(context.WithoutCancel(ctx))
-	defer kill()
-	p := &pool{ready: m.ready, limit: o.Concurrency, work: func(w *worker, next *Message) {
+	active, beginShutdown := context.WithCancel(ctx)
+	defer beginShutdown()
+	running, stopHandlers := handlerContext(active)
+	defer stopHandlers()
+	m.active = active
+	m.pool = &pool{ready: m.ready, limit: o.Concurrency, work: func(w *worker, next *Message) {
 		if m.abandoned.Load() > 0 && next.in.hangsTooOften(o.Concurrency) {
-			next.Release(o.Backoff(next.Deliveries()), "the handler of an earlier delivery has run for too long, and has not returned")
+			next.Release(o.Backoff(next.Attempt()), "the handler of an earlier delivery has run for too long, and has not returned")
 			return
 		}
 		work(w.context(running), w, next)
 	}}
-	m.ready.more = p.more
+	m.ready.more = m.pool.more
+	m.isolator = c.isolator
+	defer m.isolator.register(m)()
 	if err := m.join(ctx); err != nil {
 		if ctx.Err() != nil && !errors.As(err, new(*kgo.ErrFirstReadEOF)) {
 			return nil
@@ -161,43 +177,27 @@ func (c *Client) subscribe(ctx context.Context, m *member, o *Options, work func
 	case <-ctx.Done():
 	case <-m.mu.fatal:
 	}
+	beginShutdown()
 	m.stop()
 	if o.Grace > 0 {
-		defer time.AfterFunc(o.Grace, kill).Stop()
+		defer time.AfterFunc(o.Grace, stopHandlers).Stop()
 	}
-	m.awaitHandlers(running, p)
+	m.awaitHandlers(running)
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
 	defer cancel()
 	m.close(last)
 	return m.failure()
 }
 
-// awaitHandlers waits for a pool. A handler that has ignored the stop of its message may never return. If there is
-// one, all get only a little more time after running has ended.
-func (m *member) awaitHandlers(running context.Context, p *pool) {
-	returned := make(chan struct{})
-	go func() {
-		defer close(returned)
-		p.wg.Wait()
-	}()
-	look := time.NewTicker(closeWithin)
-	defer look.Stop()
-	for late := false; ; late = running.Err() != nil {
-		select {
-		case <-returned:
-			return
-		case <-look.C:
+// failIfHung fails the messages of a handler that ignores Options.Timeout. Otherwise their locks would be extended
+// for ever. The caller stops the timer when the handler has returned.
+func (c *Client) failIfHung(o *Options, batch ...*Message) *time.Timer {
+	return time.AfterFunc(o.Timeout+min(stopWithin, math.MaxInt64-o.Timeout), func() {
+		c.log.Error("a handler ignores Options.Timeout; until it returns, the worker has one handler fewer", "message", batch[0])
+		for _, m := range batch {
+			m.in.giveUp(verdict{kind: release, delay: o.Backoff(m.Attempt()), reason: "the handler has exceeded Options.Timeout, and has not returned"})
 		}
-		n := m.abandoned.Load()
-		if n == 0 {
-			continue
-		}
-		m.log.Warn("handlers of stopped messages have not returned; Subscribe waits for them until Options.Grace is over",
-			"queue", m.queue, "group", m.group, "messages", n)
-		if late {
-			return
-		}
-	}
+	})
 }
 
 // handle calls the handler for a message, and says what becomes of the message.
@@ -214,38 +214,49 @@ func (c *Client) handle(ctx context.Context, m *Message, handler Handler, o *Opt
 		cause := recover()
 		err := panicError(cause)
 		c.log.Error("a handler has panicked; its message comes again", "cause", cause, "stack", string(debug.Stack()), "message", m)
-		m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries()), reason: err.Error()})
+		m.decide(o.verdictAfter(ctx, m, err))
 		end(err)
 	}()
 	err := handler(ctx, m)
 	returned = true
 	end(err)
-	c.conclude(m, err, o)
+	c.conclude(ctx, m, err, o)
 }
 
-// conclude does what the result of a handler says.
-func (c *Client) conclude(m *Message, err error, o *Options) {
-	var later postponed
-	var put snoozing
+// conclude does what the result of a handler says. ctx is the handler's context.
+func (c *Client) conclude(ctx context.Context, m *Message, err error, o *Options) {
 	if err == nil && m.isUndone() {
 		err = errNoResults
 	}
-	switch {
-	case m.in.stopped() != nil && !errors.As(err, new(rejection)): // the broker decides, and only waits for an answer
-		m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries())})
-	case err == nil:
+	stopped := m.in.stopped()
+	if err == nil && stopped == nil {
 		m.decide(verdict{kind: accept})
-	case errors.As(err, new(rejection)):
-		if m.decide(verdict{kind: reject, reason: err.Error()}) {
-			c.log.Error("a message is rejected", "cause", err, "message", m)
-		}
-	case errors.As(err, &put):
-		m.Snooze(put.delay)
-	case errors.As(err, &later):
-		m.decide(verdict{kind: release, delay: later.delay, reason: err.Error()})
-	default:
-		if m.decide(verdict{kind: release, delay: o.Backoff(m.Deliveries()), reason: fmt.Sprint(err)}) { // Error panics if err holds a nil pointer
-			c.log.Warn("a handler has failed; its message comes again", "cause", err, "message", m)
-		}
+		return
 	}
+	v := o.verdictAfter(ctx, m, cmp.Or(err, stopped))
+	switch {
+	case !m.decide(v):
+	case v.kind == reject:
+		c.log.Error("a message is rejected", "cause", err, "message", m)
+	case v.delay == interrupted:
+		c.log.Info("the shutdown has interrupted a handler; its message comes again", "cause", err, "message", m)
+	case stopped == nil && !isVerdict(err):
+		c.log.Warn("a handler has failed; its message comes again", "cause", err, "message", m)
+	}
+}
+
+// verdictAfter returns what becomes of a message whose handler has ended with an error.
+func (o *Options) verdictAfter(ctx context.Context, m *Message, err error) verdict {
+	v := verdictOf(err)
+	switch {
+	case v.kind == reject:
+	case m.in.stopped() != nil: // the broker decides, and only waits for an acknowledgement
+		return verdict{kind: release, delay: o.Backoff(m.Attempt()), failure: v.failure}
+	case v.kind == snooze:
+	case errors.Is(context.Cause(ctx), ErrShutdown):
+		return verdict{kind: release, delay: interrupted, reason: interruptedText}
+	case v.delay == 0:
+		v.delay = o.Backoff(m.Attempt())
+	}
+	return v
 }

@@ -1,0 +1,97 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// Fail ends the attempt with an error, for programs that use a [Receiver]. Unlike [Message.Release], it records the
+// error's type and stack trace in the job's [History]. An error of [Reject], [RetryAfter] or [Snooze] means the same
+// as in a [Handler]. After any other error the message is retried after the queue's backoff.
+func (m *Message) Fail(err error) { m.decide(verdictOf(err)) }
+
+// verdictOf returns what an error says about its message.
+func verdictOf(err error) verdict {
+	v := verdict{kind: release, reason: fmt.Sprint(err)} // Error panics if err holds a nil pointer
+	var later postponed
+	var put snoozing
+	switch {
+	case errors.As(err, new(rejection)):
+		v.kind = reject
+	case errors.As(err, &put):
+		return snoozeFor(put.delay)
+	case errors.As(err, &later):
+		v.delay = later.delay
+	}
+	v.failure = describeError(err, v.reason)
+	return v
+}
+
+// describeError returns an error for the job's history, or nil if its text says everything. The type is that of the
+// outermost error that is more than a wrapper. The stack trace is that of the innermost error that has one.
+func describeError(err error, text string) *queuewire.JobError {
+	if p, ok := errors.AsType[*panicked](err); ok {
+		return &p.details
+	}
+	details := queuewire.JobError{Message: text}
+	for ; err != nil; err = errors.Unwrap(err) {
+		if v := reflect.ValueOf(err); v.Kind() == reflect.Pointer && v.IsNil() {
+			break
+		}
+		if details.Type == "" {
+			details.Type = typeOf(err)
+		}
+		if stack := stackOf(err); stack != "" {
+			details.Stack = stack
+		}
+	}
+	if details.Type == "" && details.Stack == "" {
+		return nil
+	}
+	return &details
+}
+
+// typeOf returns the type of an error, or "" if that says nothing about the cause.
+func typeOf(err error) string {
+	switch named := any(err).(type) {
+	case interface{ ErrorType() string }:
+		return named.ErrorType()
+	case rejection, postponed:
+		return ""
+	}
+	name := fmt.Sprintf("%T", err)
+	if strings.HasPrefix(name, "*errors.") || strings.HasPrefix(name, "*fmt.") {
+		return ""
+	}
+	return name
+}
+
+// stackOf returns what an error prints with %+v beyond its text. By the convention of github.com/pkg/errors, that is
+// its stack trace.
+func stackOf(err error) string {
+	if _, formats := any(err).(fmt.Formatter); !formats {
+		return ""
+	}
+	return trimStack(strings.TrimPrefix(fmt.Sprintf("%+v", err), err.Error()))
+}
+
+// ownFrames begins the names of this package's functions in a stack trace.
+var ownFrames = reflect.TypeFor[Client]().PkgPath() + "."
+
+// trimStack removes the frames that called the handler, and keeps as many of the innermost ones as a broker stores.
+func trimStack(stack string) string {
+	stack, _, _ = strings.Cut(stack, "\n"+ownFrames+"(*Client).handle")
+	stack = strings.TrimSpace(stack)
+	if len(stack) <= queuewire.MaxStackBytes {
+		return stack
+	}
+	stack = stack[:queuewire.MaxStackBytes]
+	if end := strings.LastIndexByte(stack, '\n'); end > 0 {
+		return stack[:end]
+	}
+	return stack
+}

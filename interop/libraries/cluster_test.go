@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 	"github.com/fanfold/fanfold/interop/broker"
 )
@@ -162,6 +163,7 @@ func (c *cluster) send(t *testing.T, user, method, url, body string) (status int
 type answer struct {
 	Ready, Locked, Delayed *int // nil: not known now
 	Messages               []record
+	History                queuewire.History
 }
 
 type record struct {

@@ -14,6 +14,8 @@ var (
 	}
 	// Python runs and stops async handlers in another way than plain ones.
 	allHandlers = append(slices.Clone(all), library{"python-async", []string{python, "drivers/driver.py", "--async"}})
+	// Only these take jobs over HTTP. Go uses Kafka's protocol.
+	overHTTP = all[1:]
 	// Python has several drivers for PostgreSQL. Its plain driver uses psycopg 3.
 	allDatabases = slices.Concat(all, pythonWith("psycopg2", "psycopg-async", "asyncpg", "sqlalchemy", "sqlalchemy-async"))
 )
@@ -34,13 +36,21 @@ var scenarios = []struct {
 }{
 	{name: "silent-node", libraries: all, fault: syscall.SIGSTOP},
 	{name: "killed-node", libraries: all, fault: syscall.SIGKILL},
+	{name: "crashing-job", libraries: all, run: crashingJob},
 	{name: "long-job", libraries: allHandlers, run: longJob},
 	{name: "lost-job", libraries: allHandlers, run: lostJob},
 	{name: "killed-worker", libraries: all, run: killedWorker},
+	{name: "hanging-job", libraries: allHandlers, run: hangingJob},
+	{name: "timed-out-job", libraries: all, run: timedOutJob},
+	{name: "deploys", libraries: allHandlers, run: deploys},
+	{name: "snooze-at-shutdown", libraries: allHandlers, run: snoozeAtShutdown},
+	{name: "lost-take", libraries: overHTTP, run: lostTake},
 	{name: "cancelled-job", libraries: allHandlers, run: cancelledJob},
 	{name: "deleted-queue", libraries: all, run: deletedQueue},
 	{name: "sigterm", libraries: allHandlers, run: terminatedWorker},
 	{name: "answers", libraries: allHandlers, run: answers},
+	{name: "error-details", libraries: allHandlers, run: errorDetails},
+	{name: "last-attempts", libraries: all, run: lastAttempts},
 	{name: "snooze", libraries: all, run: snoozedJob},
 	{name: "burst", libraries: all, run: burst},
 	{name: "undecodable", libraries: all, run: undecodableValue},

@@ -23,12 +23,16 @@ func answers(s *stage) {
 	s.awaitDepth(depth{delayed: 1})
 	s.stop(w)
 	s.equal("starts", starts(w), "always/1 always/2 always/3 bad/1 good/1 later/1 once/1 once/2")
+	s.equal("the failing job's history", outcomes(s.history(w, "always")), "failed failed failed")
+	s.equal("the rejected job's history", outcomes(s.history(w, "bad")), "rejected")
 }
 
 func snoozedJob(s *stage) {
 	s.create(settings{"max_deliveries": 2})
 	s.put(Task{Name: "sleepy", Do: Snooze, Gate: s.gate("morning")})
-	s.awaitLines(s.work(1), "start sleepy 1 ", 4)
+	w := s.work(1)
+	s.awaitLines(w, "start sleepy 1 ", 4)
+	s.equal("the first attempt", outcomes(s.history(w, "sleepy")[:1]), "(snoozed)")
 	s.open("morning")
 	s.awaitDepth(depth{})
 }
@@ -123,6 +127,7 @@ func killedWorker(s *stage) {
 	s.awaitDepth(depth{})
 	s.stop(next)
 	s.equal("starts", starts(next), "job-a/2 job-b/1")
+	s.equal("the attempt after a lost worker", lines(next, "attempt job-a "), "[[1]]")
 }
 
 // The worker stands still until somebody else has its job.

@@ -51,7 +51,7 @@ func run() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": d.Traceparent})
-	options := client.Options{Group: d.Group, Concurrency: d.Concurrency, BatchSize: 10}
+	options := client.Options{Group: d.Group, Concurrency: d.Concurrency, BatchSize: 10, Grace: time.Duration(d.GraceMillis) * time.Millisecond}
 	switch d.Verb {
 	case libraries.Declare:
 		return d.declare(ctx)
@@ -180,9 +180,14 @@ func handle(ctx context.Context, task libraries.Task, m *client.Message) error {
 	trace := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, trace)
 	fmt.Println("start", task.Name, m.Deliveries(), m.Name(), trace["traceparent"])
+	fmt.Println("attempt", task.Name, m.Attempt())
+	if m.Attempt() <= task.Failures {
+		return errOutOfPaper
+	}
+	wait.For(ctx, time.Duration(task.SleepMillis)*time.Millisecond)
 	switch {
 	case task.Do == libraries.Fail, task.Do == libraries.FailOnce && m.Deliveries() == 1:
-		return errors.New("out of paper")
+		return errOutOfPaper
 	case task.Do == libraries.Reject:
 		return client.Reject(errors.New("no such customer"))
 	case task.Do == libraries.RetryLater:
@@ -191,8 +196,34 @@ func handle(ctx context.Context, task libraries.Task, m *client.Message) error {
 		return client.Snooze(pause)
 	case task.Do == libraries.Hold:
 		return hold(ctx, task)
+	case task.Do == libraries.Throw:
+		feedPaper()
+	case task.Do == libraries.Yield:
+		<-client.ShuttingDown(ctx)
+		return client.Snooze(time.Hour)
+	case task.Do == libraries.Crash:
+		return crash()
+	case task.Do == libraries.Hang:
+		select {}
 	}
 	return nil
+}
+
+var errOutOfPaper = errors.New("out of paper")
+
+// PaperJam is the error of libraries.Throw.
+type PaperJam struct{}
+
+func (PaperJam) Error() string { return "tray 2" }
+
+func feedPaper() { panic(PaperJam{}) }
+
+func crash() error {
+	self, err := os.FindProcess(os.Getpid())
+	if err != nil {
+		return err
+	}
+	return self.Kill()
 }
 
 func hold(ctx context.Context, task libraries.Task) error {
@@ -202,6 +233,10 @@ func hold(ctx context.Context, task libraries.Task) error {
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, client.ErrCancelled):
 		fmt.Println("stopped", task.Name, "cancelled")
+	case errors.Is(cause, client.ErrRanTooLong):
+		fmt.Println("stopped", task.Name, "ran_too_long")
+	case errors.Is(cause, client.ErrShutdown):
+		fmt.Println("stopped", task.Name, "shutdown")
 	case errors.Is(cause, client.ErrLost):
 		fmt.Println("stopped", task.Name, "lease_ended")
 	case cause != nil:

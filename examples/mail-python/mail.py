@@ -27,7 +27,7 @@ def mail(worker: str, job: Job[Order]) -> None:
     order = job.data
     if "@" not in order["email"]:
         raise Reject(f"{order['email']} is no address")  # a dead letter
-    if order["id"] == 3 and job.deliveries == 1:
+    if order["id"] == 3 and job.attempt == 1:
         raise ConnectionError("the mail server is busy")  # a retry
     # Order 7 takes longer than the visibility time-out, and still runs once.
     time.sleep(4 if order["id"] == 7 else 0.1)

@@ -13,7 +13,7 @@ const stop = new AbortController();
 async function mail(worker: string, job: Job<Order>): Promise<void> {
   const order = job.data;
   if (!order.email.includes("@")) throw new Reject(`${order.email} is no address`); // a dead letter
-  if (order.id === 3 && job.deliveries === 1) throw new Error("the mail server is busy"); // a retry
+  if (order.id === 3 && job.attempt === 1) throw new Error("the mail server is busy"); // a retry
   // Order 7 takes longer than the visibility time-out, and still runs once.
   await sleep(order.id === 7 ? 4000 : 100, undefined, { signal: job.signal });
   console.log(`mail: sent order ${order.id} at delivery ${job.deliveries}, by ${worker}`);

@@ -1,11 +1,12 @@
 // Carries out a Plan of ../plan.go with the library for TypeScript.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BatchError, Fanfold, FanfoldError, type Job, publishTx, Reject, RetryAfter, Snooze } from "fanfold";
 import pg from "pg";
 
-type Task = { name: string; do?: string; gate: string };
+type Task = { name: string; do?: string; gate: string; failures?: number; sleep_ms?: number };
 type Planned = { task?: Task; text?: string; bytes?: string; key?: string; id?: string; delay?: number; priority?: number };
 
 const PAUSE = 100;
@@ -29,13 +30,29 @@ async function publishAndReport(name: string, id?: string) {
   }
 }
 
+class PaperJam extends Error {}
+
+function feedPaper() {
+  throw new PaperJam("tray 2");
+}
+
 async function handle(job: Job<Task>) {
   const task = job.data;
   console.log(`start ${task.name} ${job.deliveries} ${job.name} ${job.traceparent ?? ""}`);
+  console.log(`attempt ${task.name} ${job.attempt}`);
+  if (job.attempt <= (task.failures ?? 0)) throw new Error("out of paper");
+  if (task.sleep_ms) await sleep(task.sleep_ms);
   if (task.do === "fail" || (task.do === "fail-once" && job.deliveries === 1)) throw new Error("out of paper");
   if (task.do === "reject") throw new Reject("no such customer");
   if (task.do === "retry-later") throw new RetryAfter(HOUR, "busy");
   if (task.do === "snooze" && !existsSync(task.gate)) throw new Snooze(PAUSE);
+  if (task.do === "throw") feedPaper();
+  if (task.do === "crash") process.kill(process.pid, "SIGKILL");
+  if (task.do === "hang") await new Promise(() => {});
+  if (task.do === "yield") {
+    if (!job.shutdown.aborted) await once(job.shutdown, "abort");
+    throw new Snooze(HOUR);
+  }
   while (task.do === "hold" && !existsSync(task.gate)) {
     await sleep(PAUSE);
     if (job.signal.aborted) console.log(`stopped ${task.name} ${job.signal.reason.code}`);
@@ -89,7 +106,7 @@ const verbs: Record<string, () => Promise<void>> = {
       await sleep(PAUSE);
     }
   },
-  work: () => client.subscribe(queue, handle, { group, concurrency }),
+  work: () => client.subscribe(queue, handle, { group, concurrency, grace: plan.grace_ms }),
   "work-batches": () => client.subscribeBatch(queue, handleBatch, { batchSize: 10 }),
 };
 

@@ -10,6 +10,7 @@ import contextlib
 import importlib
 import json
 import os
+import signal
 import ssl
 import sys
 import time
@@ -36,6 +37,7 @@ PLAN = json.loads(sys.argv[-1])
 DRIVER = sys.argv[1] if len(sys.argv) > 2 else "psycopg"
 QUEUE = PLAN["queue"]
 GROUP = PLAN.get("group")
+GRACE = PLAN["grace_ms"] / 1000 if "grace_ms" in PLAN else None
 
 
 def say(*words: object) -> None:
@@ -57,8 +59,25 @@ def options_of(message: dict[str, Any]) -> dict[str, Any]:
     return {name: message[name] for name in ("key", "id", "delay", "priority") if name in message}
 
 
-def begin(job: Job) -> None:
+class PaperJam(Exception):
+    pass
+
+
+def feed_paper() -> None:
+    raise PaperJam("tray 2")
+
+
+def begin(job: Job) -> float:
+    """Takes the first steps of a task, and returns for how many seconds to sleep."""
     say("start", job.data["name"], job.deliveries, job.name, job.traceparent or "")
+    say("attempt", job.data["name"], job.attempt)
+    if job.attempt <= job.data.get("failures", 0):
+        raise OSError("out of paper")
+    return job.data.get("sleep_ms", 0) / 1000
+
+
+def act(job: Job) -> None:
+    """Carries out the actions that do not wait."""
     action = job.data.get("do")
     if action == "fail" or (action == "fail-once" and job.deliveries == 1):
         raise OSError("out of paper")
@@ -68,10 +87,17 @@ def begin(job: Job) -> None:
         raise RetryAfter(HOUR, "busy")
     if action == "snooze" and not os.path.exists(job.data["gate"]):
         raise Snooze(PAUSE)
+    if action == "throw":
+        feed_paper()
+    if action == "crash":
+        os.kill(os.getpid(), signal.SIGKILL)
 
 
 def is_held(job: Job) -> bool:
-    return job.data.get("do") == "hold" and not os.path.exists(job.data["gate"])
+    action = job.data.get("do")
+    if action == "yield" and job.shutdown:
+        raise Snooze(HOUR)
+    return action == "yield" or (action == "hold" and not os.path.exists(job.data["gate"]))
 
 
 def report_stop(job: Job) -> None:
@@ -80,14 +106,21 @@ def report_stop(job: Job) -> None:
 
 
 def handle(job: Job) -> None:
-    begin(job)
+    time.sleep(begin(job))
+    act(job)
+    while job.data.get("do") == "hang":
+        time.sleep(HOUR)
     while is_held(job) and not job.stopped.is_set():
         time.sleep(PAUSE)
     report_stop(job)
 
 
 async def handle_async(job: Job) -> None:
-    begin(job)
+    await asyncio.sleep(begin(job))
+    act(job)
+    while job.data.get("do") == "hang":
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(HOUR)
     try:
         while is_held(job):
             await asyncio.sleep(PAUSE)
@@ -100,7 +133,8 @@ def handle_batch(jobs: list[Job]) -> dict[Job, Exception]:
     failed: dict[Job, Exception] = {}
     for job in jobs:
         try:
-            begin(job)
+            time.sleep(begin(job))
+            act(job)
         except (OSError, Reject) as error:
             failed[job] = error
     return failed
@@ -192,14 +226,14 @@ def run() -> None:
             case "stream":
                 stream(client)
             case "work":
-                client.subscribe(QUEUE, handle, group=GROUP, concurrency=PLAN["concurrency"])
+                client.subscribe(QUEUE, handle, group=GROUP, concurrency=PLAN["concurrency"], grace=GRACE)
             case "work-batches":
                 client.subscribe_batch(QUEUE, handle_batch, batch_size=10)
 
 
 async def work_async() -> None:
     async with AsyncFanfold(PLAN["urls"], **connection()) as client:
-        await client.subscribe(QUEUE, handle_async, group=GROUP, concurrency=PLAN["concurrency"])
+        await client.subscribe(QUEUE, handle_async, group=GROUP, concurrency=PLAN["concurrency"], grace=GRACE)
 
 
 try:

@@ -1,98 +1,17 @@
 """Answers and timings that real nodes do not give on demand. The scenarios with real nodes are in interop."""
 
 import asyncio
-import json
-import logging
-import subprocess
-import sys
 import threading
-import unittest
-from contextlib import suppress
 from contextvars import ContextVar
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest.mock import patch
-from urllib.parse import parse_qsl, urlsplit
+
+from fakes import LIMIT, OK, FakeNodes, endless, jobs, problem
 
 from fanfold import BatchError, Fanfold, FanfoldError, Message, Reject, Snooze
 from fanfold.testing import make_job
 
-LIMIT = 60
-OK = {"results": [{"job": "q:0:0"}]}
-logging.getLogger("fanfold").addHandler(logging.NullHandler())
 
-
-def problem(status, code, **more):
-    return {"status": status, "code": code, "detail": code, **more}
-
-
-def jobs(visibility_ms, *receipts, **more):
-    fields = {"key": None, "value": "1", "deliveries": 1, "partition": 0, "visibility_ms": visibility_ms}
-    return {"messages": [{"job": receipt, "receipt": receipt, **fields, **more} for receipt in receipts]}
-
-
-def endless(call):
-    return jobs(90_000, "a") if call["action"] == "take" else OK
-
-
-class Node(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-
-    def do_GET(self):
-        self.reply({})
-
-    def do_POST(self):
-        url = urlsplit(self.path)
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
-        call = {"action": url.path.split("/")[-1], "port": self.client_address[1], **dict(parse_qsl(url.query)), **body}
-        self.server.calls.append(call)
-        self.reply(self.server.answer(call))
-
-    def reply(self, body):
-        text = json.dumps(body).encode()
-        with suppress(ConnectionError):
-            self.wfile.write(
-                b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%s" % (body.get("status", 200), len(text), text)
-            )
-
-
-class ClientTest(unittest.TestCase):
-    def fake(self, *answers):
-        """Starts a fake node for each function, and returns their client."""
-        self.calls = []
-        self.urls = []
-        for answer in answers:
-            server = ThreadingHTTPServer(("127.0.0.1", 0), Node)
-            server.calls = self.calls
-            server.answer = answer
-            threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-            self.addCleanup(server.server_close)
-            self.addCleanup(server.shutdown)
-            self.urls.append(f"http://127.0.0.1:{server.server_port}")
-        queue = Fanfold(self.urls)
-        self.addCleanup(queue.close)
-        return queue
-
-    def work(self, taken, handler, *answers, **options):
-        """Works on a queue that gives one take, and is then deleted."""
-        takes = iter([taken])
-
-        def node(answer):
-            return lambda call: next(takes, problem(404, "not_found")) if call["action"] == "take" else answer(call)
-
-        with self.assertRaisesRegex(FanfoldError, "not_found"):
-            self.fake(*map(node, answers)).subscribe("q", handler, **options)
-
-    def run_program(self, text, answer):
-        """Returns the output of a program that has a client as `queue`."""
-        self.fake(answer)
-        url = self.urls[0].replace("127.0.0.1", "localhost")
-        program = f"import atexit, logging, os, signal, threading, fanfold\nqueue = fanfold.Fanfold({url!r})\n{text}"
-        command = [sys.executable, "-Wignore", "-c", program]
-        return subprocess.check_output(command, stderr=subprocess.STDOUT, timeout=LIMIT, text=True)
-
-    def first(self, action):
-        return next(call for call in self.calls if call["action"] == action)
-
+class ClientTest(FakeNodes):
     def test_a_publish_that_is_surely_not_stored_goes_to_the_next_node(self):
         self.fake(lambda _: problem(503, "unavailable", not_stored=True), lambda _: OK).publish("q", 1)
         self.assertEqual(["repeat" in call for call in self.calls], [False, False])
@@ -106,7 +25,7 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(["repeat" in call for call in self.calls], [False, False, True])
 
     def test_a_bad_message_fails_alone(self):
-        queue = self.fake(lambda call: problem(400, "invalid") if "bad" in str(call) else OK)
+        queue = self.fake(lambda call: problem(400, "invalid") if "bad" in str(call["messages"]) else OK)
         with self.assertRaises(BatchError) as raised:
             queue.publish_batch("q", map(Message, ["a", "bad", "c"]))
         self.assertEqual([isinstance(r, FanfoldError) for r in raised.exception.results], [False, True, False])
@@ -201,22 +120,6 @@ queue.publish("q", 2)
         self.assertEqual(self.run_program(program, lambda _: OK), "")
         before, child, after = (call["port"] for call in self.calls)
         self.assertNotIn(child, (before, after))
-
-    def test_a_second_last_attempt_and_a_job_that_still_runs_here_are_snoozed(self):
-        for second in (jobs(90_000, "b", last_attempt=True), jobs(90_000, "b", job="a")):
-            takes = iter([jobs(90_000, "a", last_attempt=True), second])
-            answered = threading.Event()
-
-            def answer(call, takes=takes, answered=answered):
-                if call["action"] == "take":
-                    return next(takes, jobs(0))
-                if call["action"] == "snooze":
-                    answered.set()
-                return OK
-
-            with patch("fanfold._worker.START_WITHIN", LIMIT):
-                self.fake(answer).subscribe("q", lambda _, e=answered: e.wait(LIMIT), concurrency=2, stop=answered)
-            self.assertEqual(self.first("snooze")["receipts"], ["b"])
 
     def test_calls_share_a_loop_but_no_context(self):
         user = ContextVar("user", default=None)

@@ -1,9 +1,11 @@
 import { types } from "node:util";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, checkOptions, refuseUnknown } from "./errors.js";
+import { jobInfoOf, type JobInfo, type ShownJob } from "./history.js";
 import { BatchError, Outbox, encode, type Message, type Published, type PublishOptions } from "./publisher.js";
 import { onShutdown } from "./signals.js";
+import { callFromFanfold } from "./traces.js";
 import { Transport, type Connection } from "./transport.js";
-import { duration, queuePath } from "./wire.js";
+import { duration, encodeName, queuePath } from "./wire.js";
 import { BadHandler, Worker, type BatchHandler, type BatchOptions, type Handler, type SubscribeOptions } from "./worker.js";
 
 export interface Config extends Connection {
@@ -132,7 +134,7 @@ export class Fanfold {
     checkHandler(handler);
     if ("batchSize" in checkOptions(options)) throw new TypeError("batchSize is an option of subscribeBatch");
     const handleOne: BatchHandler<T> = async (jobs) => {
-      const result = await handler(jobs[0]!);
+      const result = await callFromFanfold(handler, jobs[0]!);
       if (result instanceof Error) throw result; // "return new Reject()" must not be an ack
       if (typeof result === "function" || types.isGeneratorObject(result)) {
         throw new BadHandler("the handler has returned a function, a class or a generator, which nothing would run");
@@ -156,6 +158,14 @@ export class Fanfold {
       this.#workers.delete(worker);
       forget();
     }
+  }
+
+  /** Looks a job up by its name, such as orders:0:17, and returns its state and its recent attempts. */
+  async job(name: string, options: Pick<QueueOptions, "group"> = {}): Promise<JobInfo> {
+    const { group, ...rest } = checkOptions(options);
+    refuseUnknown(rest);
+    const query = group === undefined ? "" : `?group=${encodeName("group", group)}`;
+    return jobInfoOf(await this.#transport.call<ShownJob>("GET", `/v1/jobs/${encodeName("job", name)}${query}`));
   }
 
   /** Counts the jobs of a queue. */

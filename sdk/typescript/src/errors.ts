@@ -35,11 +35,15 @@ export function textOf(error: unknown, depth = 0): string {
 /** Adds the stack. An error's other fields stay out of the log, because they can hold a request with its secrets. */
 export function traceOf(error: unknown): string {
   if (!isError(error)) return textOf(error);
-  const frames = String(error.stack).match(/\n +at .*/g) ?? [];
-  return `${error.name}: ${textOf(error)}${frames.join("")}`;
+  return `${error.name}: ${textOf(error)}${framesOf(error).join("")}`;
 }
 
-function isError(error: unknown): error is Error {
+/** Returns the lines of a stack trace, each with its leading line break. */
+export function framesOf(error: unknown): string[] {
+  return isError(error) ? (String(error.stack).match(/\n +at .*/g) ?? []) : [];
+}
+
+export function isError(error: unknown): error is Error {
   return error instanceof Error || types.isNativeError(error);
 }
 

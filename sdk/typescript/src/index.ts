@@ -1,5 +1,6 @@
 export { Fanfold, type Advice, type Config, type Depth, type QueueOptions } from "./client.js";
 export { FanfoldError } from "./errors.js";
+export type { Attempt, History, JobError, JobInfo, Outcome } from "./history.js";
 export { Reject, RetryAfter, Snooze, type Decode, type Job } from "./job.js";
 export { publishTx, type PublishTxOptions, type Transaction } from "./outbox.js";
 export { BatchError, type Message, type Published, type PublishOptions } from "./publisher.js";

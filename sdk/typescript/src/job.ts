@@ -1,4 +1,6 @@
-import { checkInteger, textOf } from "./errors.js";
+import { checkInteger, textOf, type FanfoldError } from "./errors.js";
+import type { JobError } from "./history.js";
+import { jobErrorOf } from "./traces.js";
 import { bytesOf, duration, type Taken } from "./wire.js";
 
 /** How a value becomes `job.data`. A function can also validate it. What it throws makes a dead letter. */
@@ -18,15 +20,17 @@ function decodeFor(contentType: string): Decode<unknown> {
   return contentType === "" || contentType.includes("json") ? "json" : "bytes";
 }
 
-/** One delivery of a job. A unit test can pass a plain object. */
+/** One delivery of a job. A unit test can make one with `makeJob` from fanfold/testing. */
 export interface Job<T = unknown> {
   readonly data: T;
   /** The bytes that were published. */
   readonly value: Buffer;
   /** Such as orders:0:17. It is the same at each delivery. */
   readonly name: string;
-  /** 1 at the first delivery. */
+  /** 1 at the first delivery. It includes the deliveries that a shutdown or another job's crash has interrupted. */
   readonly deliveries: number;
+  /** 1 at the first attempt. It includes only the attempts that count towards the queue's `maxDeliveries`. */
+  readonly attempt: number;
   readonly key?: string | undefined;
   readonly id?: string | undefined;
   readonly traceparent?: string | undefined;
@@ -37,7 +41,14 @@ export interface Job<T = unknown> {
    * with the code `lease_ended`, `cancelled`, `ran_too_long` or `shutdown`.
    */
   readonly signal: AbortSignal;
+  /**
+   * Aborts when the worker begins to shut down, while the handler still has the grace period to finish.
+   * A long job can save its progress and throw `new Snooze(0)`. A return still acknowledges the job.
+   */
+  readonly shutdown: AbortSignal;
 }
+
+type Signals = Pick<Job, "signal" | "shutdown">;
 
 const OPTION_HEADER = /^fanfold\.(id$|deliver\.|priority$|ttl$)/;
 const OWN_TYPES = ["application/json", "text/plain", "application/octet-stream"];
@@ -47,14 +58,15 @@ export class Delivery<T> implements Job<T> {
   data: T;
   readonly name: string;
   readonly deliveries: number;
+  readonly attempt: number;
   readonly key: string | undefined;
   readonly id: string | undefined;
   readonly traceparent: string | undefined;
   readonly headers: Record<string, string> = {};
   readonly #taken: Taken;
-  readonly #lease: Pick<Job, "signal">;
+  readonly #lease: Signals;
 
-  constructor(taken: Taken, lease: Pick<Job, "signal">, decode?: Decode<T>) {
+  constructor(taken: Taken, lease: Signals, decode?: Decode<T>) {
     let contentType = "";
     for (const header of taken.headers ?? []) {
       const text = header.value_encoding ? bytesOf(header).toString() : (header.value ?? "");
@@ -67,6 +79,7 @@ export class Delivery<T> implements Job<T> {
     this.data = decodeValue(taken, decode ?? decodeFor(contentType)) as T;
     this.name = taken.job;
     this.deliveries = taken.deliveries;
+    this.attempt = taken.attempt ?? taken.deliveries;
     this.key = taken.key === null ? undefined : Buffer.from(taken.key, taken.key_encoding).toString();
     this.id ??= this.headers.ce_id;
     this.traceparent = this.headers.traceparent;
@@ -80,6 +93,10 @@ export class Delivery<T> implements Job<T> {
 
   get signal(): AbortSignal {
     return this.#lease.signal;
+  }
+
+  get shutdown(): AbortSignal {
+    return this.#lease.shutdown;
   }
 }
 
@@ -122,15 +139,24 @@ export interface Verdict {
   reason?: string;
   delay?: string;
   not_started?: boolean;
+  interrupted?: boolean;
+  error?: JobError;
 }
 
 export const ACK: Verdict = { action: "ack" };
-export const NOT_NOW: Verdict = { action: "snooze", delay: "1000ms" };
 export const NOT_STARTED: Verdict = { action: "nack", not_started: true };
 
-export function verdictOf(error: unknown): Verdict {
-  const reason = textOf(error).slice(0, MAX_REASON);
+/** Returns the verdict for an error. The history gets the stack trace of `traced`. */
+export function verdictOf(error: unknown, traced: unknown): Verdict {
   if (error instanceof Snooze) return { action: "snooze", delay: duration("delay", error.delay) };
-  if (error instanceof RetryAfter) return { action: "nack", reason, delay: duration("delay", error.delay) };
-  return { action: error instanceof Reject ? "reject" : "nack", reason };
+  const failure = { reason: textOf(error).slice(0, MAX_REASON), error: jobErrorOf(error, traced) };
+  if (error instanceof RetryAfter) return { action: "nack", ...failure, delay: duration("delay", error.delay) };
+  return { action: error instanceof Reject ? "reject" : "nack", ...failure };
+}
+
+/** Returns the verdict for a job whose handler was told to stop. `thrown` is what the handler then threw, if anything. */
+export function verdictAfterStop(stop: FanfoldError, thrown?: unknown): Verdict {
+  if (stop.code !== "shutdown") return verdictOf(stop, thrown === stop ? undefined : thrown);
+  if (thrown instanceof Snooze || thrown instanceof Reject) return verdictOf(thrown, thrown);
+  return { action: "nack", reason: stop.message, interrupted: true };
 }

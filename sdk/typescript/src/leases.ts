@@ -1,7 +1,7 @@
 import { FanfoldError } from "./errors.js";
 import { ACK, type Verdict } from "./job.js";
 import { backoff, within } from "./timers.js";
-import { ATTEMPT_MS, type Attempt, type Transport } from "./transport.js";
+import { ATTEMPT_MS, type RequestOptions, type Transport } from "./transport.js";
 import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
 
 const TICK_MS = 50;
@@ -13,7 +13,7 @@ const EXTEND_WITHIN_MS = 10_000;
 /** A take waits for its acks. So it carries only those whose partition has answered within this time. */
 const FRESH_MS = 2000;
 /** A node that is cut off from the others would hold an answer for longer than a shutdown waits. Each attempt gets more time. */
-const FIRST_ANSWER_MS = 3000;
+export const FIRST_ANSWER_MS = 3000;
 /** Each reason or delay needs a request of its own, and each open request a connection. */
 const MAX_OPEN_FAILURES = 8;
 
@@ -30,9 +30,18 @@ export class Lease {
   verdict: Verdict | undefined;
   /** Why a broker or a shutdown has ended the job. */
   ended: FanfoldError | undefined;
+  /** When the handler was told to stop. */
+  stoppedAt = Infinity;
+  /** The job has exceeded the maximum running time, so a handler that still has it is considered to hang. */
+  ranTooLong = false;
+  /** For a job that runs alone: how far the report of its start has come. */
+  start: "unreported" | "reporting" | "confirmed" = "unreported";
   #signalRead = false;
+  /** Each job has its own, so that the listeners of a handler go away with the job. Most jobs never need one. */
+  #shutdown: AbortController | undefined;
 
-  constructor(readonly taken: Taken, sentAt: number) {
+  /** @param outcomes Whether the broker accepts errors and interruptions. Fanfold 0.5 refuses these fields. */
+  constructor(readonly taken: Taken, sentAt: number, readonly outcomes: boolean) {
     this.visibilityMs = taken.visibility_ms ?? SHORTEST_VISIBILITY_MS; // a job without one is only given back: see brokerTooOld
     this.intervalMs = Math.min(this.visibilityMs / 3, EXTEND_WITHIN_MS);
     this.confirmedAt = sentAt;
@@ -42,6 +51,16 @@ export class Lease {
   get signal(): AbortSignal {
     this.#signalRead = true;
     return this.controller.signal;
+  }
+
+  get shutdown(): AbortSignal {
+    this.#shutdown ??= new AbortController();
+    return this.#shutdown.signal;
+  }
+
+  announceShutdown(reason: FanfoldError): void {
+    this.#shutdown ??= new AbortController();
+    this.#shutdown.abort(reason);
   }
 
   /** An outage only aborts the signal. A handler that never read it does all its work, so the broker gets its result. */
@@ -76,8 +95,8 @@ export class Leases {
 
   constructor(private readonly transport: Transport, private readonly path: (action: string) => string) {}
 
-  add(taken: Taken, sentAt: number): Lease {
-    const lease = new Lease(taken, sentAt);
+  add(taken: Taken, sentAt: number, outcomes: boolean): Lease {
+    const lease = new Lease(taken, sentAt, outcomes);
     this.held.add(lease);
     return lease;
   }
@@ -91,13 +110,15 @@ export class Leases {
   #abort(lease: Lease, reason: FanfoldError): void {
     if (lease.verdict || lease.controller.signal.aborted) return;
     this.transport.warn(`job ${lease.taken.job} must stop: ${reason.message}`);
+    lease.stoppedAt = performance.now();
     lease.controller.abort(reason);
   }
 
   /** Records the first answer for a job. It leaves with the next take, flush or tick. */
   answer(lease: Lease, verdict: Verdict): void {
     if (lease.verdict) return;
-    lease.verdict = verdict;
+    const hasNewFields = verdict.error !== undefined || verdict.interrupted;
+    lease.verdict = hasNewFields && !lease.outcomes ? { ...verdict, error: undefined, interrupted: undefined } : verdict;
     this.#unsent.push(lease);
   }
 
@@ -151,24 +172,34 @@ export class Leases {
     this.transport.warn(`the ${lease.verdict?.action} of job ${lease.taken.job} is refused${doubt}: ${error.message}`);
   }
 
+  /** Reports that a job which runs alone is about to start. Ticks repeat the report until `lease.start` is confirmed. */
+  reportStart(lease: Lease): void {
+    lease.start = "reporting";
+    void this.extend([lease]);
+  }
+
   /** Makes one attempt. If it is late, a tick makes another at the next node, without waiting for this one. */
   async extend(leases: Lease[]): Promise<void> {
     const sentAt = performance.now();
-    const { attempts, taken } = leases[0]!;
+    const { attempts, taken, start } = leases[0]!;
+    const started = start === "reporting" ? true : undefined;
     for (const lease of leases) {
       lease.attempts++;
       lease.extendAt = sentAt + Math.min(lease.intervalMs / 2, 1000);
     }
-    const errors = await this.#post("extend", leases, { visibility: duration("visibility", taken.visibility_ms) }, { skip: attempts });
+    const errors = await this.#post("extend", leases, { visibility: duration("visibility", taken.visibility_ms), started }, { skip: attempts });
     for (const [i, lease] of leases.entries()) {
       const error = errors[i];
       if (!error) {
         lease.attempts = 0;
         lease.confirmedAt = Math.max(lease.confirmedAt, sentAt);
-        lease.extendAt = lease.confirmedAt + lease.intervalMs;
+        if (started) lease.start = "confirmed";
+        // The success of an earlier extension must not delay the repetition of a report.
+        if (lease.start !== "reporting") lease.extendAt = lease.confirmedAt + lease.intervalMs;
       } else if (!error.temporary) {
         const code = ["cancelled", "ran_too_long"].includes(error.code) ? error.code : "lease_ended";
         lease.extendAt = Infinity;
+        lease.ranTooLong ||= code === "ran_too_long";
         this.stop(lease, new FanfoldError(code, error.message, { cause: error }));
       }
     }
@@ -209,10 +240,11 @@ export class Leases {
     }
     this.flush();
     // A partition without a leader must not hold up the extensions of the others.
-    for (const leases of requestsOf(due, ({ taken }) => `${taken.partition} ${taken.visibility_ms}`)) void this.extend(leases);
+    const requests = requestsOf(due, ({ taken, start }) => `${taken.partition} ${taken.visibility_ms} ${start}`);
+    for (const leases of requests) void this.extend(leases);
   }
 
-  async #post(action: string, leases: Lease[], fields: object, attempt: Attempt): Promise<(FanfoldError | undefined)[]> {
+  async #post(action: string, leases: Lease[], fields: object, attempt: RequestOptions): Promise<(FanfoldError | undefined)[]> {
     const body = JSON.stringify({ receipts: leases.map((lease) => lease.taken.receipt), ...fields });
     const answer = await this.transport.send<{ results: Result[] }>("POST", this.path(`/${action}`), { body, ...attempt });
     const errors = answer instanceof FanfoldError ? leases.map(() => answer) : answer.results.map(({ error }) => error && errorOf(error));

@@ -26,7 +26,10 @@ export interface Message extends PublishOptions {
 export interface Published {
   /** The job's name, such as orders:0:17. */
   name: string;
-  /** The queue with the topic's name already had a job with this id. Undefined if this call's own earlier attempt may have made it. */
+  /**
+   * True if the queue with the topic's name already had a job with this id, so that this one will not run.
+   * Undefined if that job may come from an earlier, uncertain attempt of this same call.
+   */
   duplicate: boolean | undefined;
 }
 

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Fanfold } from "./client.js";
+import type { Job } from "./job.js";
 import { Transport } from "./transport.js";
 import { MAX_BATCH, bytesOf, queuePath, type Value } from "./wire.js";
 
@@ -23,6 +24,13 @@ export interface Broker {
   deadLetters(topic: string, count: number, options?: { group?: string }): Promise<DeadLetter[]>;
   /** Closes the client, ends the broker, and removes its data. Running handlers are told to stop. */
   stop(): Promise<void>;
+}
+
+/** Makes a job to call a handler with. Its `value` is empty, and its signals never abort unless `fields` replaces them. */
+export function makeJob<T>(data: T, fields: Partial<Omit<Job<T>, "data">> = {}): Job<T> {
+  const { attempt = fields.deliveries ?? 1, deliveries = attempt } = fields;
+  const signals = { signal: new AbortController().signal, shutdown: new AbortController().signal };
+  return { data, value: Buffer.alloc(0), name: "test:0:0", headers: {}, ...signals, ...fields, attempt, deliveries };
 }
 
 const WAIT_MS = 30_000;

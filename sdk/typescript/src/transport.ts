@@ -21,8 +21,11 @@ export interface Connection {
   logger?: { warn(message: string): void } | undefined;
 }
 
-export interface Attempt {
+export interface RequestOptions {
   body?: string;
+  headers?: http.OutgoingHttpHeaders;
+  /** The response to this POST has no list of results or messages. */
+  withoutItems?: boolean;
   /** How long the broker is asked to hold the request. */
   waitMs?: number;
   timeoutMs?: number;
@@ -63,7 +66,7 @@ class Endpoint {
     this.agent = new (secure ? https : http).Agent({ ...tls, keepAlive: true, timeout: IDLE_MS });
   }
 
-  exchange(method: string, path: string, headers: http.OutgoingHttpHeaders, attempt: Attempt) {
+  exchange(method: string, path: string, headers: http.OutgoingHttpHeaders, attempt: RequestOptions) {
     return new Promise<{ status: number; text: string }>((resolve, reject) => {
       const secure = this.url.protocol === "https:";
       const options = { method, headers, agent: this.agent, path: this.url.pathname.replace(/\/$/, "") + path };
@@ -82,7 +85,7 @@ class Endpoint {
         if (untrusted || noHandshake || /ALERT.*(CERTIFICATE|_CA)/.test(cause.code ?? "")) code = "tls";
         reject(new FanfoldError(code, `${this.url.origin}: ${textOf(cause)}`, { cause }));
       };
-      let late: Attempt["late"];
+      let late: RequestOptions["late"];
       const giveUp = (cause: Error) => {
         late = connected ? attempt.late : undefined;
         if (!late) return request.destroy(cause);
@@ -187,15 +190,15 @@ export class Transport {
   }
 
   /** Makes one attempt. It returns its error, because each caller has its own rule for repeating. */
-  async send<T>(method: string, path: string, attempt: Attempt = {}): Promise<T | FanfoldError> {
+  async send<T>(method: string, path: string, attempt: RequestOptions = {}): Promise<T | FanfoldError> {
     if (this.#closed) return new FanfoldError("closed", "the client is closed");
     const node = this.#nodes[(this.#current + (attempt.skip ?? 0)) % this.#nodes.length]!;
     const watch = setInterval(() => void this.#leaveIfSilent(node), SILENCE_MS + (attempt.waitMs ?? 0));
     try {
-      const { status, text } = await node.exchange(method, path, await this.#headers(), attempt);
+      const { status, text } = await node.exchange(method, path, await this.#headers(attempt.headers), attempt);
       if (status === 503) this.#leave(node);
       if (status < 300 && attempt.skip) this.#current = this.#nodes.indexOf(node);
-      return this.#read(node, method, status, text) as T;
+      return this.#read(node, method === "POST" && !attempt.withoutItems, status, text) as T;
     } catch (cause) {
       let error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });
       if (error.code === "tls") error = this.#wrongAddress(node, error);
@@ -225,8 +228,8 @@ export class Transport {
     for (const node of this.#nodes) node.agent.destroy();
   }
 
-  async #headers(): Promise<http.OutgoingHttpHeaders> {
-    const headers: http.OutgoingHttpHeaders = { "content-type": "application/json", "user-agent": "fanfold-typescript" };
+  async #headers(extra: http.OutgoingHttpHeaders | undefined): Promise<http.OutgoingHttpHeaders> {
+    const headers: http.OutgoingHttpHeaders = { "content-type": "application/json", "user-agent": "fanfold-typescript", ...extra };
     if (this.#basic) headers.authorization = this.#basic;
     if (this.#token === undefined) return headers;
     let token;
@@ -241,10 +244,10 @@ export class Transport {
   }
 
   /** Returns the JSON of a success or of a batch, which has a result for each item. Throws other answers. */
-  #read(node: Endpoint, method: string, status: number, text: string): unknown {
+  #read(node: Endpoint, hasItems: boolean, status: number, text: string): unknown {
     const body = parse(text);
     node.wrong = false;
-    if (method === "POST" ? Array.isArray(body?.results ?? body?.messages) : body && status < 300) {
+    if (hasItems ? Array.isArray(body?.results ?? body?.messages) : body && status < 300) {
       this.#succeeded = true;
       this.#tokenRefusedAt = undefined;
       return body;

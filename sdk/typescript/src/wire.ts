@@ -24,8 +24,12 @@ export interface Taken extends Value {
   job: string;
   receipt: string;
   deliveries: number;
+  /** Fanfold 0.5 does not send it. */
+  attempt?: number;
   /** It becomes a dead letter if this delivery fails. */
   last_attempt?: boolean;
+  /** It may have crashed its earlier workers. See isolation.ts. */
+  run_alone?: boolean;
   partition: number;
   visibility_ms?: number;
   key: string | null;

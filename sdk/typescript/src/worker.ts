@@ -1,12 +1,15 @@
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
-import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf, traceOf } from "./errors.js";
-import { ACK, Delivery, NOT_NOW, NOT_STARTED, Reject, RetryAfter, Snooze, verdictOf, type Decode, type Job } from "./job.js";
+import { FanfoldError, MAX_TIMER_MS, checkInteger, isError, refuseUnknown, textOf, traceOf } from "./errors.js";
+import { isIsolating, isolate, participants, type Participant } from "./isolation.js";
+import { ACK, Delivery, NOT_STARTED, Reject, RetryAfter, Snooze, verdictAfterStop, verdictOf, type Decode, type Job } from "./job.js";
 import { Leases, type Lease } from "./leases.js";
+import { Takes } from "./takes.js";
 import { backoff, until } from "./timers.js";
+import { callFromFanfold } from "./traces.js";
 import type { Transport } from "./transport.js";
-import { MAX_BATCH, brokerTooOld, chunks, errorOf, queuePath, type Result, type Taken } from "./wire.js";
+import { MAX_BATCH, chunks, queuePath } from "./wire.js";
 
 /** A return is an ack, and an exception is a nack. See also Reject, RetryAfter and Snooze. */
 export type Handler<T> = (job: Job<T>) => unknown;
@@ -33,11 +36,11 @@ export interface BatchOptions<T = unknown> extends SubscribeOptions<T> {
   batchSize?: number | undefined;
 }
 
-/** A take is short, so that a shutdown can wait for it. Hanging up could lose an answer that has jobs. */
-const POLL_MS = 1000;
+/** The longest pause in taking after a last attempt was given back. See #admit. */
+const LAST_ATTEMPT_PAUSE_MS = 1000;
 /** Jobs go back if the handlers before them block the event loop for this time. */
 const START_WITHIN_MS = 250;
-/** How long a shutdown waits for handlers after it has told them to stop. */
+/** How long a shutdown, or a job that runs alone, waits for handlers that were told to stop. */
 const STOP_WITHIN_MS = 1000;
 /** How long a shutdown waits for the broker after the last handler. */
 const SETTLE_WITHIN_MS = 10_000;
@@ -52,21 +55,24 @@ const currentCall = new AsyncLocalStorage<Lease[]>();
 export class BadHandler extends TypeError {}
 
 /** One subscription. It has one take at a time, for all free handlers. */
-export class Worker<T> {
-  readonly #path: (action: string) => string;
+export class Worker<T> implements Participant {
   readonly #concurrency: number;
   readonly #batchSize: number;
   readonly #decode: Decode<T> | undefined;
   readonly #leases: Leases;
+  readonly #takes: Takes;
   /** The jobs of each running handler. */
   readonly #calls = new Set<Lease[]>();
-  /** The same jobs, by name. */
-  readonly #running = new Map<string, Lease>();
-  #lastAttempt: Lease[] = [];
+  /** The same jobs, by name. A job has several entries if the handlers of its earlier attempts hang. */
+  readonly #running = new Map<string, Lease[]>();
+  /** The calls that wait for other handlers. Each has reserved a handler. */
+  readonly #waiting = new Set<Lease[]>();
+  readonly #shutdownReason = new FanfoldError("shutdown", "the worker shuts down");
+  #lastAttempt: Lease | undefined;
+  #lastAttemptGivenBack = false;
   #graceMs: number;
   #stuckMs = 0;
   #failure: Error | undefined;
-  #polling = false;
   #stopping = false;
   #onFree = () => {};
   #onStop = () => {};
@@ -83,19 +89,25 @@ export class Worker<T> {
       throw new TypeError(`decode is ${inspect(decode)}; it must be "json", "text", "bytes" or a function`);
     }
     queuePath(topic, group); // checks the names
-    this.#path = (action) => queuePath(topic, group, action);
+    const path = (action: string) => queuePath(topic, group, action);
     this.#concurrency = checkInteger("concurrency", concurrency, 1, 100_000);
     this.#batchSize = checkInteger("batchSize", batchSize, 1, MAX_BATCH);
     this.#graceMs = checkInteger("grace", grace, 0, MAX_TIMER_MS);
     this.#decode = decode;
-    this.#leases = new Leases(transport, this.#path);
+    this.#leases = new Leases(transport, path);
+    this.#takes = new Takes(transport, topic, path, this.#leases);
   }
 
   stop(cause: string, graceMs = Infinity): void {
     this.#graceMs = Math.min(this.#graceMs, graceMs);
     if (this.#stopping) return;
-    this.#stopping = true;
     this.transport.warn(`the worker of ${this.topic} shuts down after ${cause}; running jobs: ${this.#running.size}`);
+    this.#beginShutdown();
+  }
+
+  #beginShutdown(): void {
+    this.#stopping = true;
+    for (const lease of this.#runningJobs()) lease.announceShutdown(this.#shutdownReason);
     this.#onFree();
     this.#onStop();
   }
@@ -105,17 +117,33 @@ export class Worker<T> {
     return this.#calls.has(currentCall.getStore() ?? []);
   }
 
+  isBusy(): boolean {
+    return this.#runningJobs().some((lease) => !this.#ignoresStop(lease));
+  }
+
+  hasUnconfirmedResults(): boolean {
+    return [...this.#leases.held].some((lease) => lease.verdict);
+  }
+
+  resume(): void {
+    this.#onFree();
+  }
+
   async run(): Promise<void> {
     let taking = true;
+    participants.add(this);
     const watch = setInterval(() => this.#watch(), WATCH_MS);
     const takes = this.#takeUntilStopped().finally(() => (taking = false));
     try {
       await Promise.race([takes, new Promise<void>((resolve) => (this.#onStop = resolve))]);
     } finally {
       clearInterval(watch);
+      this.#beginShutdown(); // a take may have failed for good
       await this.#endHandlers();
-      await until(() => !taking && this.#leases.held.size === 0, SETTLE_WITHIN_MS);
+      await Promise.all([this.#takes.finish(), until(() => !taking && this.#leases.held.size === 0, SETTLE_WITHIN_MS)]);
+      this.#takes.close();
       this.#leases.close();
+      participants.delete(this);
     }
     if (this.#failure) throw this.#failure;
   }
@@ -134,13 +162,25 @@ export class Worker<T> {
     this.#onFree(); // the safe concurrency grows with time
   }
 
+  #runningJobs(): Lease[] {
+    return [...this.#calls].flat();
+  }
+
+  #ignoresStop(lease: Lease): boolean {
+    return lease.stopped !== undefined && performance.now() - lease.stoppedAt > STOP_WITHIN_MS;
+  }
+
+  #allHandlersHang(): boolean {
+    return this.#calls.size >= this.#concurrency && !this.isBusy();
+  }
+
   #allStopped(): boolean {
-    return [...this.#running.values()].every((lease) => lease.stopped || lease.verdict);
+    return this.#runningJobs().every((lease) => lease.stopped || lease.verdict);
   }
 
   #freeHandlers(): number {
-    if (this.#leases.congested) return 0;
-    return Math.min(this.#concurrency, this.#leases.safeConcurrency()) - this.#calls.size;
+    if (this.#leases.congested || isIsolating()) return 0;
+    return Math.min(this.#concurrency, this.#leases.safeConcurrency()) - this.#calls.size - this.#waiting.size;
   }
 
   async #endHandlers(): Promise<void> {
@@ -148,10 +188,10 @@ export class Worker<T> {
     await until(() => this.#allStopped() || performance.now() - since >= this.#graceMs, Infinity);
     if (this.#calls.size === 0) return;
     const reason = new FanfoldError("shutdown", "the worker shuts down, and its grace is over");
-    for (const lease of this.#running.values()) this.#leases.stop(lease, reason);
+    for (const lease of this.#runningJobs()) this.#leases.stop(lease, reason);
     await until(() => this.#calls.size === 0, STOP_WITHIN_MS);
     if (this.#calls.size > 0) this.transport.warn(`${this.#calls.size} handlers of ${this.topic} ignore job.signal, and still run`);
-    for (const lease of this.#running.values()) this.#leases.answer(lease, verdictOf(lease.stopped));
+    for (const lease of this.#runningJobs()) this.#leases.answer(lease, verdictAfterStop(lease.stopped ?? reason));
   }
 
   async #takeUntilStopped(): Promise<void> {
@@ -165,7 +205,7 @@ export class Worker<T> {
         await new Promise<void>((resolve) => (this.#onFree = resolve));
         continue;
       }
-      const leases = await this.#take(free, idle);
+      const leases = await this.#takes.take(Math.min(free * this.#batchSize, MAX_BATCH), idle);
       if (!leases) {
         await backoff(failures++);
         continue;
@@ -173,38 +213,18 @@ export class Worker<T> {
       failures = 0;
       idle = leases.length === 0;
       await this.#start(leases);
+      if (this.#lastAttemptGivenBack) await this.#waitForLastAttempt();
     }
   }
 
-  /** Returns nothing after a failure that waiting can cure. */
-  async #take(free: number, idle: boolean): Promise<Lease[] | undefined> {
-    const acks = this.#leases.acksForTake();
-    const max = Math.min(free * this.#batchSize, MAX_BATCH);
-    const waitMs = idle && acks.length === 0 ? POLL_MS : 0;
-    const path = `${this.#path("/take")}&max=${max}&wait=${waitMs}ms`;
-    const body = acks.length > 0 ? JSON.stringify({ ack: acks.map((lease) => lease.taken.receipt) }) : undefined;
-    const sentAt = performance.now();
-    const giveBack = (reply: unknown) => {
-      const messages = (reply as { messages?: Taken[] } | undefined)?.messages ?? [];
-      for (const taken of messages) this.#leases.answer(this.#leases.add(taken, sentAt), NOT_STARTED);
-    };
-    this.#polling = waitMs > 0;
-    const answer = await this.transport.send<{ messages: Taken[]; acks?: Result[] }>("POST", path, { body, waitMs, late: giveBack });
-    this.#polling = false;
-    if (answer instanceof FanfoldError) {
-      // One bad receipt fails a whole take, so the acks go on by themselves.
-      void this.#leases.deliver(acks, true);
-      if (!answer.temporary && acks.length === 0) throw answer;
-      const doubt = answer.code === "uncertain" ? ". If it took jobs, they come again after their time-out" : "";
-      this.transport.warnSeldom(`take from ${this.topic}: ${answer.message}; trying again${doubt}`);
-      return undefined;
-    }
-    answer.acks?.forEach(({ error }, i) => this.#leases.settled(acks[i]!, error && errorOf(error), false));
-    if (answer.messages.some((taken) => taken.visibility_ms === undefined)) {
-      giveBack(answer); // otherwise each restart of the worker would count as an attempt
-      throw brokerTooOld();
-    }
-    return answer.messages.map((taken) => this.#leases.add(taken, sentAt));
+  async #waitForLastAttempt(): Promise<void> {
+    this.#lastAttemptGivenBack = false;
+    this.#leases.flush();
+    await until(() => this.#stopping || !this.#runsLastAttempt(), LAST_ATTEMPT_PAUSE_MS);
+  }
+
+  #runsLastAttempt(): boolean {
+    return this.#lastAttempt !== undefined && !this.#lastAttempt.verdict && !this.#lastAttempt.stopped;
   }
 
   async #start(leases: Lease[]): Promise<void> {
@@ -216,55 +236,125 @@ export class Worker<T> {
       if (this.#stopping || lease.stopped || (stale && lease.confirmedAt < checkedAt)) this.#leases.answer(lease, NOT_STARTED);
     }
     let deadline = Infinity;
-    for (const call of this.#callsOf(leases.filter((lease) => !lease.verdict))) {
+    for (const call of this.#admit(leases.filter((lease) => !lease.verdict))) {
       if (this.#stopping || performance.now() > deadline || this.#freeHandlers() <= 0) {
-        for (const lease of call) this.#leases.answer(lease, NOT_STARTED);
+        this.#giveBack(call);
         continue;
       }
       deadline = Math.min(deadline, performance.now() + START_WITHIN_MS);
-      // In a scope of its own, a handler cannot leave its async context to the next one.
-      void new AsyncResource("fanfold").runInAsyncScope(() => currentCall.run(call, () => this.#call(call)));
+      if (this.#mustWait(call)) void this.#runAfterEarlierAttempts(call);
+      else this.#launch(call);
     }
   }
 
-  /** Last attempts run one at a time, so that a job that kills the process is the only one to become a dead letter. */
-  #callsOf(leases: Lease[]): Lease[][] {
-    const alone: Lease[][] = [];
-    const others: Lease[] = [];
+  /** Deals with the jobs that need special treatment, and divides the others into calls. */
+  #admit(leases: Lease[]): Lease[][] {
+    const lastAttempts: Lease[][] = [];
+    const fresh: Lease[] = [];
+    const repeated: Lease[] = [];
     for (const lease of leases) {
-      if (this.#running.has(lease.taken.job)) this.#leases.answer(lease, NOT_NOW);
-      else if (!lease.taken.last_attempt) others.push(lease);
-      else if (alone.length > 0 || this.#calls.has(this.#lastAttempt)) this.#leases.answer(lease, NOT_NOW);
-      else alone.push([lease]);
+      const earlier = this.#earlierAttempts(lease);
+      for (const other of earlier) this.#leases.stop(other, new FanfoldError("lease_ended", "the broker has delivered it again"));
+      const hanging = earlier.filter((other) => other.ranTooLong).length;
+      if (2 * hanging >= this.#concurrency) {
+        // One job must not take all handlers away from the others.
+        const message = `earlier attempts of this job still hang in ${hanging} of this worker's ${this.#concurrency} handlers`;
+        this.#fail(lease, new FanfoldError("stuck", message), undefined);
+      } else if (lease.taken.run_alone) {
+        void this.#runAlone(lease);
+      } else if (lease.outcomes || !lease.taken.last_attempt) {
+        (earlier.length > hanging ? repeated : fresh).push(lease);
+      } else if (this.#runsLastAttempt()) {
+        // Fanfold 0.5 does not isolate jobs, so a crash makes dead letters of all last attempts that this process holds.
+        // That includes those that wait, so the worker waits without holding the job.
+        this.#giveBack([lease]);
+        this.#lastAttemptGivenBack = true;
+      } else {
+        this.#lastAttempt = lease;
+        lastAttempts.push([lease]);
+      }
     }
-    this.#lastAttempt = alone[0] ?? this.#lastAttempt;
-    return [...alone, ...chunks(others, this.#batchSize)];
+    return [...lastAttempts, ...chunks(fresh, this.#batchSize), ...chunks(repeated, this.#batchSize)];
+  }
+
+  #giveBack(leases: Lease[]): void {
+    for (const lease of leases) this.#leases.answer(lease, NOT_STARTED);
+  }
+
+  /** Returns the attempts of a job whose handlers are running. */
+  #earlierAttempts(lease: Lease): Lease[] {
+    return this.#running.get(lease.taken.job) ?? [];
+  }
+
+  /** A handler that has only lost its lease is probably still working, so its job must not start a second time. */
+  #mustWait(call: Lease[]): boolean {
+    return call.some((lease) => this.#earlierAttempts(lease).some((other) => !other.ranTooLong));
+  }
+
+  async #runAfterEarlierAttempts(call: Lease[]): Promise<void> {
+    const cancelled = () => this.#stopping || isIsolating() || call.some((lease) => lease.controller.signal.aborted);
+    this.#waiting.add(call);
+    await until(() => cancelled() || !this.#mustWait(call), Infinity);
+    this.#waiting.delete(call);
+    if (!cancelled()) return this.#launch(call);
+    for (const lease of call.filter((waiting) => waiting.ranTooLong)) {
+      // The earlier handler has outlasted the maximum running time too. That counts, or the job would wait forever.
+      for (const other of this.#earlierAttempts(lease)) other.ranTooLong = true;
+      this.#leases.answer(lease, verdictAfterStop(lease.stopped!));
+    }
+    this.#giveBack(call);
+    this.#onFree();
+  }
+
+  async #runAlone(lease: Lease): Promise<void> {
+    const call = [lease];
+    const cancelled = () => this.#stopping || lease.controller.signal.aborted || this.#allHandlersHang();
+    this.transport.warn(`job ${lease.taken.job} may have crashed its earlier workers, so this process pauses to run it alone`);
+    await isolate(cancelled, async () => {
+      // From this report on, the broker counts a crash against the job.
+      if (!cancelled()) this.#leases.reportStart(lease);
+      await until(() => cancelled() || lease.start === "confirmed", Infinity);
+      if (cancelled()) return this.#giveBack(call);
+      this.#launch(call);
+      await until(() => !this.#calls.has(call) || this.#ignoresStop(lease), Infinity);
+    });
+  }
+
+  #launch(call: Lease[]): void {
+    // In a scope of its own, a handler cannot leave its async context to the next one.
+    void new AsyncResource("fanfold").runInAsyncScope(() => currentCall.run(call, () => this.#call(call)));
   }
 
   async #call(leases: Lease[]): Promise<void> {
     const jobs = new Map<Job<T>, Lease>();
     this.#calls.add(leases);
-    for (const lease of leases) this.#running.set(lease.taken.job, lease);
+    for (const lease of leases) this.#running.set(lease.taken.job, [...this.#earlierAttempts(lease), lease]);
     for (const lease of leases) {
       try {
         const job = new Delivery(lease.taken, lease, this.#decode);
         if (typeof (job.data as PromiseLike<T> | undefined)?.then === "function") job.data = await job.data;
         jobs.set(job, lease);
       } catch (error) {
-        this.#fail(lease, new Reject(`cannot decode the value: ${textOf(error)}`));
+        this.#fail(lease, new Reject(`cannot decode the value: ${textOf(error)}`), undefined);
       }
     }
     if (jobs.size > 0) await this.#handle(jobs);
-    for (const lease of leases) this.#running.delete(lease.taken.job);
+    for (const lease of leases) this.#forget(lease);
     this.#calls.delete(leases);
     this.#onFree();
-    if (this.#polling) setImmediate(() => this.#leases.flush());
+    if (this.#takes.polling) setImmediate(() => this.#leases.flush());
+  }
+
+  #forget(lease: Lease): void {
+    const others = this.#earlierAttempts(lease).filter((other) => other !== lease);
+    if (others.length > 0) this.#running.set(lease.taken.job, others);
+    else this.#running.delete(lease.taken.job);
   }
 
   async #handle(jobs: Map<Job<T>, Lease>): Promise<void> {
     let failed: Failed<T>;
     try {
-      failed = await this.handler([...jobs.keys()]);
+      failed = await callFromFanfold(this.handler, [...jobs.keys()]);
       if (failed && !(failed instanceof Map && [...failed.keys()].every((job) => jobs.has(job)))) {
         throw new BadHandler("a batch handler must return nothing, or a Map from its failed jobs to their errors");
       }
@@ -273,17 +363,24 @@ export class Worker<T> {
       failed = new Map([...jobs.keys()].map((job) => [job, error]));
     }
     for (const [job, lease] of jobs) {
+      const error = failed ? failed.get(job) : undefined;
       // A handler that was told to stop may return with half of its work done.
-      if (lease.stopped) this.#leases.answer(lease, verdictOf(lease.stopped));
-      else if (failed && failed.has(job)) this.#fail(lease, failed.get(job));
+      if (lease.stopped) this.#leases.answer(lease, verdictAfterStop(lease.stopped, error));
+      else if (this.#isShutdown(error)) this.#leases.answer(lease, verdictAfterStop(this.#shutdownReason, error));
+      else if (failed && failed.has(job)) this.#fail(lease, error, error);
       else this.#leases.answer(lease, ACK);
     }
   }
 
-  #fail(lease: Lease, error: unknown): void {
-    this.#leases.answer(lease, verdictOf(error));
+  /** Whether an error comes from an operation that `job.shutdown` has aborted. Node wraps the reason in an AbortError. */
+  #isShutdown(error: unknown): boolean {
+    return error === this.#shutdownReason || (isError(error) && error.cause === this.#shutdownReason);
+  }
+
+  #fail(lease: Lease, error: unknown, traced: unknown): void {
+    this.#leases.answer(lease, verdictOf(error, traced));
     if (error instanceof Snooze) return;
-    const text = error instanceof Reject || error instanceof RetryAfter ? String(error) : traceOf(error);
+    const text = error !== traced || error instanceof Reject || error instanceof RetryAfter ? String(error) : traceOf(error);
     this.transport.warn(`job ${lease.taken.job} has failed at delivery ${lease.taken.deliveries}: ${text}`);
   }
 }

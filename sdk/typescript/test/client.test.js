@@ -3,37 +3,9 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { text as read } from "node:stream/consumers";
 import { test } from "node:test";
 import { Fanfold, publishTx } from "../dist/index.js";
-import { until } from "../dist/timers.js";
-
-const limit = { timeout: 60_000 };
-const never = new Promise(() => {});
-const ok = { results: [{ job: "q:0:0" }] };
-const problem = (status, code, more) => ({ status, code, detail: code, ...more });
-const jobs = (visibility_ms, ...receipts) => ({
-  messages: receipts.map((receipt) => ({ job: receipt, receipt, key: null, value: "1", visibility_ms })),
-});
-
-/** Starts a fake node for each function, and returns a client and the calls that they get. */
-async function fake(t, ...nodes) {
-  const calls = [];
-  const urls = [];
-  for (const answer of nodes) {
-    const server = createServer(async (request, response) => {
-      if (request.url === "/healthz") return response.end();
-      const url = new URL(request.url, "http://localhost");
-      const call = { action: url.pathname.split("/").pop(), ...Object.fromEntries(url.searchParams), ...JSON.parse((await read(request)) || "{}") };
-      const body = await answer(call, calls.push(call));
-      return response.writeHead(body.status ?? 200).end(JSON.stringify(body));
-    });
-    await once(server.listen(0, "127.0.0.1"), "listening");
-    t.after(() => server.close().closeAllConnections());
-    urls.push(`http://127.0.0.1:${server.address().port}`);
-  }
-  return { calls, urls, queue: new Fanfold({ urls, logger: { warn() {} } }) };
-}
+import { fake, jobs, limit, never, ok, problem, receiptsOf, soon, taking } from "./fake.js";
 
 test("a publish that is surely not stored goes to the next node", limit, async (t) => {
   const { queue, calls } = await fake(t, () => problem(503, "unavailable", { not_stored: true }), () => ok);
@@ -99,26 +71,6 @@ test("jobs behind a handler that blocks the event loop go back", limit, async (t
   const cell = new Int32Array(new SharedArrayBuffer(4));
   await assert.rejects(queue.subscribe("q", () => Atomics.wait(cell, 0, 0, 300), { concurrency: 2 }));
   assert.deepEqual(calls.find((call) => call.not_started).receipts, ["b"]);
-});
-
-/** A node that gives these answers to the first takes, and then says that the queue is deleted. */
-function taking(...answers) {
-  return (call) => (call.action === "take" ? (answers.shift() ?? problem(404, "not_found")) : ok);
-}
-
-const receiptsOf = (calls, action) => [...new Set(calls.filter((call) => call.action === action).flatMap((call) => call.receipts))];
-const soon = (condition) => until(condition, limit.timeout);
-
-test("a second last attempt is snoozed, and so is a job that still runs here", limit, async (t) => {
-  const last = (name) => ({ messages: [{ ...jobs(90_000, name).messages[0], last_attempt: true }] });
-  const { queue, calls } = await fake(t, taking(last("a"), last("b"), jobs(90_000, "c"), jobs(90_000, "c")));
-  const started = [];
-  const handler = (job) => {
-    started.push(job.name);
-    return soon(() => receiptsOf(calls, "snooze").length === 2);
-  };
-  await assert.rejects(queue.subscribe("q", handler, { concurrency: 8 }));
-  assert.deepEqual(started, ["a", "c"]);
 });
 
 test("a worker reports a broker before 0.5, and gives its jobs back unstarted", limit, async (t) => {
@@ -226,7 +178,7 @@ for (const [reads, action] of [[false, "ack"], [true, "nack"]]) {
   });
 }
 
-test("jobs from a node that was left as silent go back unstarted", limit, async (t) => {
+test("jobs from a node of Fanfold 0.5 that was left as silent go back unstarted", limit, async (t) => {
   let held;
   const silent = createServer((request, response) => {
     if (request.method === "POST") held ??= response;
@@ -236,12 +188,13 @@ test("jobs from a node that was left as silent go back unstarted", limit, async 
   const { urls, calls } = await fake(t, (call) => {
     if (!held.writableEnded) held.end(JSON.stringify(jobs(90_000, "a")));
     if (call.action === "take") return jobs(90_000);
+    if (call.action === "abandon") return problem(404, "not_found");
     void queue.close();
     return ok;
   });
   const queue = new Fanfold({ urls: [`http://127.0.0.1:${silent.address().port}`, ...urls], logger: { warn() {} } });
   await queue.subscribe("q", () => {});
-  assert.deepEqual(calls.find((call) => call.action !== "take"), { action: "nack", group: "q", receipts: ["a"], not_started: true });
+  assert.deepEqual(calls.find((call) => call.action === "nack"), { action: "nack", group: "q", receipts: ["a"], not_started: true });
 });
 
 test("publishTx refuses mistakes before the transaction sees them", async () => {

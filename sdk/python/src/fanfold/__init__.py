@@ -1,6 +1,7 @@
 """Publishes jobs to Fanfold, and works on its queues. Times are seconds, or a timedelta."""
 
 from ._client import AsyncFanfold, BatchHandler, Fanfold, Handler
+from ._history import Attempt, History, JobError, JobInfo
 from ._job import Job, Reject, RetryAfter, Snooze
 from ._options import PublishOptions, QueueOptions, SubscribeOptions
 from ._outbox import publish_tx, publish_tx_async
@@ -11,13 +12,17 @@ from ._wire import FanfoldError
 __all__ = [
     "Advice",
     "AsyncFanfold",
+    "Attempt",
     "BatchError",
     "BatchHandler",
     "Depth",
     "Fanfold",
     "FanfoldError",
     "Handler",
+    "History",
     "Job",
+    "JobError",
+    "JobInfo",
     "Message",
     "PublishOptions",
     "Published",

@@ -1,6 +1,7 @@
 """The library's own thread. It makes all requests, so code that blocks cannot keep a job from being extended."""
 
 import asyncio
+import math
 import os
 import socket
 import sys
@@ -8,6 +9,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
+from time import monotonic
 from typing import Any, Generic
 
 from ._log import Relay
@@ -70,6 +72,13 @@ def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     _tasks.add(task)
     task.add_done_callback(_tasks.discard)
     return task
+
+
+async def until(condition: Callable[[], object], within: float = math.inf) -> None:
+    """Polls, so it is only for rare events."""
+    deadline = monotonic() + within
+    while not condition() and monotonic() < deadline:
+        await asyncio.sleep(0.01)
 
 
 class Mailbox(Generic[T]):

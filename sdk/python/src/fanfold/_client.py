@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from . import _background
 from ._background import submit
 from ._handlers import is_async
+from ._history import JobInfo
 from ._job import Job
 from ._options import PublishOptions, QueueOptions, SubscribeOptions
 from ._publisher import Message, Pending, Published
@@ -132,6 +133,10 @@ class Fanfold(_Client):
         """Like subscribe, for the jobs that are ready together. The handler returns {failed job: exception}."""
         self._work(topic, handler, batch_size, options)
 
+    def job(self, name: str, *, group: str | None = None) -> JobInfo:
+        """Looks a job up by its name, such as orders:0:17, and returns its state and its recent attempts."""
+        return submit(self._session.job(name, group)).result()
+
     def depth(self, topic: str, *, group: str | None = None) -> Depth:
         """Counts the jobs of a queue."""
         return submit(self._session.depth(topic, group)).result()
@@ -194,6 +199,10 @@ class AsyncFanfold(_Client):
     ) -> None:
         """See Fanfold.subscribe_batch."""
         await self._work_async(topic, handler, batch_size, options)
+
+    async def job(self, name: str, *, group: str | None = None) -> JobInfo:
+        """See Fanfold.job."""
+        return await _awaited(self._session.job(name, group))
 
     async def depth(self, topic: str, *, group: str | None = None) -> Depth:
         """See Fanfold.depth."""

@@ -11,7 +11,7 @@ from time import monotonic
 from typing import Any
 
 from ._background import Mailbox, spawn
-from ._job import Job, Reject, RetryAfter, Snooze, verdict_of
+from ._job import Job, Reject, RetryAfter, Snooze, verdict_after_stop, verdict_of
 from ._leases import ACK, Lease, Verdict
 from ._log import log
 from ._options import Decode
@@ -23,6 +23,12 @@ ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 
 def is_async(handler: object) -> bool:
     return inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__)
+
+
+def _unwrapped(error: BaseException) -> BaseException:
+    """A TaskGroup wraps the exceptions with which a handler chooses a verdict."""
+    leaves = leaves_of(error)
+    return leaves[0] if all(isinstance(leaf, Reject | RetryAfter | Snooze) for leaf in leaves) else error
 
 
 class Call:
@@ -66,19 +72,17 @@ class Call:
         elif mistake := self._mistake_in(result, batches):
             result = self.fatal = TypeError(mistake)
         for job, lease in self.jobs.items():
-            error = result.get(job) if batches and isinstance(result, Mapping) else result
-            if lease.stop_reason and lease.given_up:  # the handler may have returned with half of its work done
-                self.verdicts[lease] = verdict_of(lease.stop_reason)
-            elif isinstance(error, BaseException):
+            own = result.get(job) if batches and isinstance(result, Mapping) else result
+            error = _unwrapped(own) if isinstance(own, BaseException) else None
+            if stop := lease.given_up:  # the handler may have returned with half of its work done
+                self.verdicts[lease] = verdict_after_stop(stop, error)
+            elif error is not None:
                 self.fail(lease, error)
             else:
                 self.verdicts[lease] = ACK
 
     def fail(self, lease: Lease, error: BaseException) -> None:
-        leaves = leaves_of(error)
-        if all(isinstance(leaf, Reject | RetryAfter | Snooze) for leaf in leaves):
-            error = leaves[0]
-        self.verdicts[lease] = verdict_of(error)
+        self.verdicts[lease] = verdict_of(error, error)
         if not isinstance(error, Snooze):
             trace = None if isinstance(error, Reject | RetryAfter) else error
             delivery = lease.taken["deliveries"]

@@ -3,8 +3,9 @@
 import json
 from typing import Any, Generic
 
-from ._leases import Lease, Stopped, Verdict
+from ._leases import Event, Lease, Stopped, Verdict
 from ._options import Decode
+from ._traces import job_error_of
 from ._wire import Duration, FanfoldError, T, bytes_of, duration, not_negative, seconds, text_of
 
 MAX_DELAY = 365 * 24 * 3600
@@ -42,7 +43,9 @@ class Job(Generic[T]):
     name: str
     """Such as orders:0:17. It is the same at each delivery."""
     deliveries: int
-    """1 at the first delivery."""
+    """1 at the first delivery. It includes the deliveries that a shutdown or another job's crash has interrupted."""
+    attempt: int
+    """1 at the first attempt. It includes only the attempts that count towards the queue's `max_deliveries`."""
     key: str | None
     id: str | None
     traceparent: str | None
@@ -50,6 +53,11 @@ class Job(Generic[T]):
     """Without those that publish makes from the data and its options, so they can be passed on."""
     stopped: Stopped
     """A threading.Event that is set when the handler must stop. Its result then no longer counts."""
+    shutdown: Event
+    """A threading.Event that is set when the worker begins to shut down, while the handler may still finish.
+
+    A long job can save its progress and raise `Snooze(0)`. A return still acknowledges the job.
+    """
 
     def __init__(self, lease: Lease, decode: Decode | None) -> None:
         taken = lease.taken
@@ -60,10 +68,12 @@ class Job(Generic[T]):
         self.data = _decode(self.value, decode or _decode_for(content_type))
         self.name = lease.name
         self.deliveries = taken["deliveries"]
+        self.attempt = taken.get("attempt") or self.deliveries
         self.key = None if taken["key"] is None else bytes_of(taken, "key").decode(errors="replace")
         self.id = headers.get("fanfold.id") or headers.get("ce_id")
         self.traceparent = headers.get("traceparent")
         self.stopped = lease.stopped
+        self.shutdown = lease.shutdown
         self._lease = lease
 
     @property
@@ -105,11 +115,22 @@ class Snooze(Exception):
         self.delay = _checked(delay)
 
 
-def verdict_of(error: BaseException) -> Verdict:
+def verdict_of(error: BaseException, traced: BaseException | None) -> Verdict:
+    """Returns the verdict for an exception. The history gets the stack trace of `traced`."""
     if isinstance(error, Snooze):
         return Verdict("snooze", delay=duration("delay", error.delay))
+    details = job_error_of(error, traced)
     if isinstance(error, RetryAfter):
-        return Verdict("nack", str(error)[:MAX_REASON], duration("delay", error.delay))
+        return Verdict("nack", str(error)[:MAX_REASON], duration("delay", error.delay), error=details)
     if isinstance(error, Reject):
-        return Verdict("reject", str(error)[:MAX_REASON])
-    return Verdict("nack", text_of(error)[:MAX_REASON])
+        return Verdict("reject", str(error)[:MAX_REASON], error=details)
+    return Verdict("nack", text_of(error)[:MAX_REASON], error=details)
+
+
+def verdict_after_stop(stop: FanfoldError, raised: BaseException | None = None) -> Verdict:
+    """Returns the verdict for a job whose handler was told to stop. `raised` is what the handler then raised."""
+    if stop.code != "shutdown":
+        return verdict_of(stop, raised)
+    if isinstance(raised, Snooze | Reject):
+        return verdict_of(raised, raised)
+    return Verdict("nack", str(stop), interrupted=True)

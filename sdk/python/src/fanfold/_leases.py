@@ -7,10 +7,12 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable, Hashable
 from contextlib import nullcontext
+from dataclasses import asdict
 from time import monotonic
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from ._background import spawn
+from ._history import JobError
 from ._log import log
 from ._transport import ATTEMPT, Transport, backoff
 from ._wire import MAX_BATCH, FanfoldError, Json, chunks, duration, errors_of
@@ -36,15 +38,26 @@ class Verdict(NamedTuple):
     reason: str | None = None
     delay: str | None = None
     not_started: bool | None = None
+    interrupted: bool | None = None
+    error: JobError | None = None
 
 
 ACK = Verdict("ack")
 NOT_STARTED = Verdict("nack", not_started=True)
-LATER = Verdict("snooze", delay="1s")
 
 
-class Stopped(threading.Event):
+class Event(threading.Event):
     """An Event that is true only when it is set. A pickled copy is never set."""
+
+    def __bool__(self) -> bool:
+        return self.is_set()
+
+    def __reduce__(self) -> tuple[type, tuple[()]]:
+        return type(self), ()
+
+
+class Stopped(Event):
+    """An Event that remembers whether the handler has seen it."""
 
     noticed = False  # the handler has found it set
 
@@ -57,20 +70,15 @@ class Stopped(threading.Event):
             self.noticed = True
         return is_set
 
-    def __bool__(self) -> bool:
-        return self.is_set()
-
-    def __reduce__(self) -> tuple[type, tuple[()]]:
-        return Stopped, ()
-
 
 class Lease:
     """A worker's hold on a job, from the take until the broker confirms the answer."""
 
-    def __init__(self, taken: Json, sent_at: float) -> None:
+    def __init__(self, taken: Json, sent_at: float, outcomes: bool, shutdown: Event) -> None:
         self.taken = taken
+        self.outcomes = outcomes  # the broker accepts errors and interruptions; Fanfold 0.5 refuses these fields
+        self.shutdown = shutdown
         self.name: str = taken.get("job", "")  # see broker_too_old
-        self.last_attempt: bool = taken.get("last_attempt", False)
         self.visibility: float = taken.get("visibility_ms", USUAL_VISIBILITY_MS) / 1000
         self.interval = min(self.visibility / 3, EXTEND_WITHIN)
         self.confirmed_at = sent_at  # when the last confirmed request was sent; the time-out began later
@@ -79,19 +87,28 @@ class Lease:
         self.verdict: Verdict | None = None
         self.stop_reason: FanfoldError | None = None
         self.stopped = Stopped()
-        self._surely_stopped = False
+        self.stopped_at = math.inf
+        self.ran_too_long = False  # a handler that still has the job is then considered to hang
+        # For a job that runs alone: how far the report of its start has come.
+        self.start: Literal["unreported", "reporting", "confirmed"] = "unreported"
+        self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
 
     @property
-    def given_up(self) -> bool:
-        """A lease may survive an outage. A handler that never learns of the doubt does all its work, so that counts."""
-        return self.stop_reason is not None and (self._surely_stopped or self.stopped.noticed)
+    def given_up(self) -> FanfoldError | None:
+        """Why the handler's result no longer counts.
+
+        A lease may survive an outage. A handler that never learns of the doubt does all its work, so that counts.
+        """
+        return self._ended or (self.stop_reason if self.stopped.noticed else None)
 
     def stop(self, reason: FanfoldError, sure: bool = True) -> None:
         """Tells the handler to stop."""
-        self._surely_stopped |= sure
+        if sure and not self._ended and not self.verdict:
+            self._ended = reason
         if not self.stop_reason and not self.verdict:
             log.warning("job %s must stop: %s", self.name, reason)
             self.stop_reason = reason
+            self.stopped_at = monotonic()
             self.stopped.set()
 
 
@@ -108,17 +125,26 @@ class Leases:
 
     def __init__(self, transport: Transport, path: Callable[[str], str]) -> None:
         self.held: set[Lease] = set()
+        self.shutdown = Event()  # all jobs of the worker share it
         self._transport = transport
         self._path = path
         self._unsent: list[Lease] = []
         self._open_failures = asyncio.Semaphore(MAX_OPEN_FAILURES)
         self._closed = False
 
+    def add(self, taken: Json, sent_at: float, outcomes: bool) -> Lease:
+        lease = Lease(taken, sent_at, outcomes, self.shutdown)
+        self.held.add(lease)
+        return lease
+
     def answer(self, lease: Lease, verdict: Verdict) -> None:
         """Records the first answer for a job. It leaves with the next take or flush."""
-        if not lease.verdict:
-            lease.verdict = verdict
-            self._unsent.append(lease)
+        if lease.verdict:
+            return
+        if not lease.outcomes and (verdict.error or verdict.interrupted):
+            verdict = verdict._replace(error=None, interrupted=None)
+        lease.verdict = verdict
+        self._unsent.append(lease)
 
     def acks_for_take(self) -> list[Lease]:
         """Returns the acks that a take can carry, and sends all other answers."""
@@ -164,25 +190,37 @@ class Leases:
                 doubt = FanfoldError("lease_ended", "no node has extended it in time; another worker may have it")
                 lease.stop(doubt, sure=False)
         # A partition without a leader must not hold up the extensions of the others.
-        for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility)):
+        for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility, lease.start)):
             spawn(self.extend(leases))
+
+    def report_start(self, lease: Lease) -> None:
+        """Reports that a job which runs alone is about to start. It is repeated until `lease.start` is confirmed."""
+        lease.start = "reporting"
+        spawn(self.extend([lease]))
 
     async def extend(self, leases: list[Lease]) -> None:
         """Makes one attempt. If it is late, another is due at the next node, without waiting for this one."""
         sent_at = monotonic()
         skip = leases[0].attempts
+        started = all(lease.start == "reporting" for lease in leases) or None
         for lease in leases:
             lease.attempts += 1
             lease.extend_at = sent_at + min(lease.interval / 2, 1)
-        errors = await self._post(leases, "extend", skip, visibility=duration("visibility", leases[0].visibility))
+        visibility = duration("visibility", leases[0].visibility)
+        errors = await self._post(leases, "extend", skip, visibility=visibility, started=started)
         for lease, error in zip(leases, errors, strict=True):
             if not error:
                 lease.attempts = 0
                 lease.confirmed_at = max(lease.confirmed_at, sent_at)
-                lease.extend_at = lease.confirmed_at + lease.interval
+                if started:
+                    lease.start = "confirmed"
+                # The success of an earlier extension must not delay the repetition of a report.
+                if lease.start != "reporting":
+                    lease.extend_at = lease.confirmed_at + lease.interval
             elif not error.temporary:
                 code = error.code if error.code in ("cancelled", "ran_too_long") else "lease_ended"
                 lease.extend_at = math.inf
+                lease.ran_too_long |= code == "ran_too_long"
                 lease.stop(FanfoldError(code, str(error), error))
 
     def close(self) -> None:
@@ -196,7 +234,7 @@ class Leases:
         body = {name: value for name, value in fields.items() if value is not None}
         body["receipts"] = [lease.taken["receipt"] for lease in leases]
         answer = await self._transport.send(
-            "POST", self._path(f"/{action}"), json.dumps(body), skip=skip, timeout=timeout
+            "POST", self._path(f"/{action}"), json.dumps(body, default=asdict), skip=skip, timeout=timeout
         )
         errors: list[FanfoldError | None]
         errors = [answer] * len(leases) if isinstance(answer, FanfoldError) else errors_of(answer["results"])

@@ -44,7 +44,10 @@ class Published:
     name: str
     """Such as orders:0:17."""
     duplicate: bool | None
-    """The topic's own queue already had a job with this id. None if this call may have made it itself."""
+    """True if the queue with the topic's name already had a job with this id, so that this one will not run.
+
+    None if that job may come from an earlier, uncertain attempt of this same call.
+    """
 
 
 class BatchError(FanfoldError):

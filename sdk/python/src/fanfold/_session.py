@@ -3,8 +3,10 @@
 import asyncio
 import json
 from dataclasses import dataclass
+from urllib.parse import quote
 
 from ._background import spawn
+from ._history import JobInfo, job_info_of
 from ._log import log
 from ._options import QueueOptions
 from ._publisher import BatchError, Outbox, Pending, Published
@@ -67,6 +69,10 @@ class Session:
         if len(stored) < len(results):
             raise BatchError(results)
         return stored
+
+    async def job(self, name: str, group: str | None) -> JobInfo:
+        query = "" if group is None else f"?group={quote(group, safe='')}"
+        return job_info_of(await self.transport.call("GET", f"/v1/jobs/{quote(name, safe='')}{query}"))
 
     async def depth(self, topic: str, group: str | None) -> Depth:
         queue = await self.transport.call("GET", queue_path(topic, group))

@@ -132,6 +132,7 @@ class Transport:
         path: str,
         body: str = "",
         *,
+        headers: dict[str, str] | None = None,
         wait: float = 0,
         timeout: float = ATTEMPT,
         skip: int = 0,
@@ -144,7 +145,7 @@ class Transport:
         """
         node = self._nodes[(self._current + skip) % len(self._nodes)]
         progress = {"sent": False}
-        exchange = spawn(self._exchange(node, method, path, body, progress))
+        exchange = spawn(self._exchange(node, method, path, body, headers or {}, progress))
         request = asyncio.shield(exchange) if late else exchange
         node.open.add(request)
         try:
@@ -243,13 +244,15 @@ class Transport:
                 raise FanfoldError("invalid", f"the token function must return a str, not {type(token).__name__}")
         return {} if token is None else {"Authorization": f"Bearer {token.strip()}"}
 
-    async def _exchange(self, node: _Node, method: str, path: str, body: str, progress: dict[str, bool]) -> Json:
+    async def _exchange(
+        self, node: _Node, method: str, path: str, body: str, headers: dict[str, str], progress: dict[str, bool]
+    ) -> Json:
         login = await self._login()
         async with self._connections().request(
             method,
             node.url + path,
             data=body.encode(),
-            headers=login,
+            headers=login | headers,
             allow_redirects=False,
             trace_request_ctx=progress,
         ) as response:

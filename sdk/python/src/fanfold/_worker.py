@@ -1,7 +1,6 @@
 """One subscription. It has one take at a time, for all free handlers."""
 
 import asyncio
-import json
 import math
 from collections.abc import Callable
 from contextvars import ContextVar, copy_context
@@ -10,31 +9,22 @@ from time import monotonic
 from typing import Any
 
 from . import _background
-from ._background import Mailbox, spawn
+from ._background import Mailbox, spawn, until
 from ._handlers import Call, Handlers
-from ._job import verdict_of
-from ._leases import LATER, NOT_STARTED, Lease, Leases
+from ._isolation import is_isolating, isolated, participants, request_turn
+from ._job import verdict_after_stop, verdict_of
+from ._leases import NOT_STARTED, Lease, Leases
 from ._log import log
 from ._options import Decode, Flag
 from ._signals import signalled
+from ._takes import Takes
 from ._transport import Transport, backoff
-from ._wire import (
-    MAX_BATCH,
-    Duration,
-    FanfoldError,
-    Json,
-    broker_too_old,
-    chunks,
-    errors_of,
-    queue_path,
-    seconds,
-    text_of,
-)
+from ._wire import MAX_BATCH, Duration, FanfoldError, chunks, queue_path, seconds, text_of
 
 TICK = 0.05
-POLL = 1  # a take is short, so that a shutdown can wait for it: hanging up could lose an answer that has jobs
+LAST_ATTEMPT_PAUSE = 1.0  # the longest pause in taking after a last attempt was given back
 START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start them in this time
-STOP_WITHIN = 1.0  # how long a shutdown waits for handlers after it has told them to stop
+STOP_WITHIN = 1.0  # how long a shutdown, or a job that runs alone, waits for handlers that were told to stop
 SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
 STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time after they were told to stop
 
@@ -45,6 +35,10 @@ def _count(name: str, value: int, most: int) -> int:
     if isinstance(value, int) and 1 <= value <= most:
         return value
     raise ValueError(f"{name} is {value!r}; it must be a whole number from 1 to {most}")
+
+
+def _ignores_stop(lease: Lease) -> bool:
+    return lease.given_up is not None and monotonic() - lease.stopped_at > STOP_WITHIN
 
 
 class Worker:
@@ -67,17 +61,20 @@ class Worker:
         self.failure: BaseException | None = None  # what subscribe raises
         self._transport = transport
         self._topic = topic
-        self._path = partial(queue_path, topic, group)
         self._concurrency = _count("concurrency", concurrency, 100_000)
         self._batch_size = 1 if batch_size is None else _count("batch_size", batch_size, MAX_BATCH)
         self._grace = math.inf if grace is None else seconds("grace", grace)
         self._stop = stop
         self._stopping = False
-        self._polling = False
-        self._leases = Leases(transport, self._path)
+        path = partial(queue_path, topic, group)
+        self._leases = Leases(transport, path)
+        self._takes = Takes(transport, topic, path, self._leases)
         self._running: set[Call] = set()
-        self._runs: dict[str, Lease] = {}  # the jobs of these calls, by name
+        # The jobs of these calls, by name. A job has several entries if the handlers of its earlier attempts hang.
+        self._runs: dict[str, list[Lease]] = {}
+        self._waiting = 0  # calls that wait for earlier attempts of their jobs; each has reserved a handler
         self._last_attempt: Lease | None = None
+        self._last_attempt_given_back = False
         self._useful_at = monotonic()
         self._freed = asyncio.Event()
         ended = Mailbox(_background.loop(), self._ended)
@@ -90,15 +87,26 @@ class Worker:
         if at_once:
             self._grace = 0
 
+    def is_busy(self) -> bool:
+        return not all(_ignores_stop(lease) for call in self._running for lease in call.leases)
+
+    def has_unconfirmed_results(self) -> bool:
+        return any(lease.verdict for lease in self._leases.held)
+
+    def resume(self) -> None:
+        self._freed.set()
+
     async def run(self) -> None:
         if self._stop is None and signalled():
             log.warning("the worker of %s does not start after SIGINT or SIGTERM, unless it has a stop", self._topic)
             return
+        participants.add(self)
         takes = spawn(self._take_until_stopped())
         takes.add_done_callback(self._takes_ended)
         reason = FanfoldError("shutdown", "the worker shuts down, and its grace is over")
         try:
             await self._tick_until(self._must_stop, math.inf)
+            self._leases.shutdown.set()
             if not self.failure:
                 log.warning("the worker of %s shuts down; running jobs: %d", self._topic, len(self._runs))
             await self._tick_until(lambda: self._all_stopped() or not self._grace, self._grace)
@@ -107,11 +115,16 @@ class Worker:
             for call in self._running:
                 for lease in call.leases:
                     log.warning("the handler of job %s ignores job.stopped, and still runs", lease.name)
-                    self._leases.answer(lease, verdict_of(lease.stop_reason or reason))
+                    self._leases.answer(lease, verdict_after_stop(lease.given_up or reason))
             self._freed.set()
-            await self._tick_until(lambda: takes.done() and not self._leases.held, SETTLE_WITHIN)
+            finish = spawn(self._takes.finish())
+            await self._tick_until(lambda: finish.done() and takes.done() and not self._leases.held, SETTLE_WITHIN)
         finally:
+            self.stop()  # after a cancellation, this ends the tasks of jobs that wait
+            self._leases.shutdown.set()
+            participants.discard(self)
             takes.cancel()
+            self._takes.close()
             self._stop_handlers(reason)
             self._leases.close()
             self._handlers.close()
@@ -155,8 +168,7 @@ class Worker:
                 call.cancel_if_stopped()
                 if monotonic() - call.since > START_WITHIN and call.claim():
                     self._transport.warn_seldom(f"jobs of {self._topic} go back unstarted: does async code block?")
-                    for lease in call.leases:
-                        self._leases.answer(lease, NOT_STARTED)
+                    self._give_back(call.leases)
             self._fail_if_stuck()
             self._leases.flush()
             self._leases.extend_due()
@@ -166,11 +178,12 @@ class Worker:
         idle = False
         failures = 0
         while not self._must_stop():
-            if len(self._running) == self._concurrency:
+            free = self._free_handlers()
+            if free <= 0:
                 self._freed.clear()
                 await self._freed.wait()
                 continue
-            leases = await self._take(idle)
+            leases = await self._takes.take(min(free * self._batch_size, MAX_BATCH), idle)
             if leases is None:
                 await backoff(failures)
                 failures += 1
@@ -178,42 +191,20 @@ class Worker:
             failures = 0
             idle = not leases
             await self._start(leases)
+            if self._last_attempt_given_back:
+                await self._wait_for_last_attempt()
 
-    async def _take(self, idle: bool) -> list[Lease] | None:
-        """Returns None after a failure that waiting can cure."""
-        acks = self._leases.acks_for_take()
-        most = min((self._concurrency - len(self._running)) * self._batch_size, MAX_BATCH)
-        wait = POLL if idle and not acks else 0
-        # The broker reads this form, without spaces, fastest.
-        body = json.dumps({"ack": [lease.taken["receipt"] for lease in acks]}, separators=(",", ":")) if acks else ""
-        sent_at = monotonic()
-        self._polling = wait > 0
-        path = f"{self._path('/take')}&max={most}&wait={wait}s"
-        answer = await self._transport.send("POST", path, body, wait=wait, late=self._give_back)
-        self._polling = False
-        if isinstance(answer, FanfoldError):
-            # One bad receipt fails a whole take, so the acks go on by themselves.
-            spawn(self._leases.deliver(acks, repeated=True))
-            if not answer.temporary and not acks:
-                raise answer
-            doubt = ". If it took jobs, they come again after their time-out" if answer.code == "uncertain" else ""
-            self._transport.warn_seldom(f"take from {self._topic}: {answer}; trying again{doubt}")
-            return None
-        for lease, error in zip(acks, errors_of(answer.get("acks", [])), strict=True):
-            self._leases.settled(lease, error, repeated=False)
-        if any("visibility_ms" not in taken for taken in answer["messages"]):
-            self._give_back(answer)  # otherwise each restart of the worker would count as an attempt
-            raise broker_too_old()
-        leases = [Lease(taken, sent_at) for taken in answer["messages"]]
-        self._leases.held.update(leases)
-        return leases
+    def _free_handlers(self) -> int:
+        return 0 if is_isolating() else self._concurrency - len(self._running) - self._waiting
 
-    def _give_back(self, answer: Json) -> None:
-        """Returns the jobs of a take that was given up, so that they use up no delivery."""
-        for taken in answer["messages"]:
-            lease = Lease(taken, monotonic())
-            self._leases.held.add(lease)
-            self._leases.answer(lease, NOT_STARTED)
+    async def _wait_for_last_attempt(self) -> None:
+        self._last_attempt_given_back = False
+        self._leases.flush()
+        await until(lambda: self._stopping or not self._runs_last_attempt(), LAST_ATTEMPT_PAUSE)
+
+    def _runs_last_attempt(self) -> bool:
+        lease = self._last_attempt
+        return lease is not None and not lease.verdict and not lease.given_up
 
     async def _start(self, leases: list[Lease]) -> None:
         # The answer may have waited in a buffer while this process stood still, and the jobs may be another's by now.
@@ -224,31 +215,100 @@ class Worker:
         for lease in leases:
             if self._must_stop() or lease.stop_reason or (stale and lease.confirmed_at < now):
                 self._leases.answer(lease, NOT_STARTED)
-            elif earlier := self._runs.get(lease.name):
-                earlier.stop(FanfoldError("lease_ended", "the broker has delivered it again"))
-                self._leases.answer(lease, LATER)
-            elif lease.last_attempt:
-                self._start_last_attempt(lease)
-        others = [lease for lease in leases if not lease.verdict and not lease.last_attempt]
-        for batch in chunks(others, self._batch_size):
-            self._start_call(batch)
+        for batch in self._admit([lease for lease in leases if not lease.verdict]):
+            if self._free_handlers() <= 0:
+                self._give_back(batch)
+            elif self._must_wait(batch):
+                self._waiting += 1
+                spawn(self._run_after_earlier_attempts(batch))
+            else:
+                self._launch(Call(batch))
 
-    def _start_last_attempt(self, lease: Lease) -> None:
-        """One runs at a time, so that a job that kills the process makes no other job a dead letter."""
-        other = self._last_attempt
-        if other and not other.verdict and not other.stop_reason:
-            self._leases.answer(lease, LATER)
-            return
-        self._last_attempt = lease
-        self._start_call([lease])
+    def _admit(self, leases: list[Lease]) -> list[list[Lease]]:
+        """Deals with the jobs that need special treatment, and divides the others into calls."""
+        last_attempts: list[list[Lease]] = []
+        fresh: list[Lease] = []
+        repeated: list[Lease] = []
+        for lease in leases:
+            earlier = self._earlier_attempts(lease)
+            hanging = 0
+            for other in earlier:
+                other.stop(FanfoldError("lease_ended", "the broker has delivered it again"))
+                hanging += other.ran_too_long
+            if 2 * hanging >= self._concurrency:
+                self._fail_hanging_job(lease, hanging)
+            elif lease.taken.get("run_alone"):
+                spawn(self._run_alone(lease, request_turn()))
+            elif lease.outcomes or not lease.taken.get("last_attempt"):
+                (repeated if len(earlier) > hanging else fresh).append(lease)
+            elif self._runs_last_attempt():
+                # Fanfold 0.5 does not isolate jobs, so a crash makes dead letters of all last attempts that this
+                # process holds. That includes those that wait, so the worker waits without holding the job.
+                self._give_back([lease])
+                self._last_attempt_given_back = True
+            else:
+                self._last_attempt = lease
+                last_attempts.append([lease])
+        return last_attempts + chunks(fresh, self._batch_size) + chunks(repeated, self._batch_size)
 
-    def _start_call(self, leases: list[Lease]) -> None:
-        call = Call(leases)
-        if len(self._running) == self._concurrency:  # a last attempt has taken the handler of this batch
-            self._ended(call)
+    def _fail_hanging_job(self, lease: Lease, hanging: int) -> None:
+        """One job must not take all handlers away from the others."""
+        message = f"earlier attempts of this job still hang in {hanging} of this worker's {self._concurrency} handlers"
+        log.warning("job %s has failed at delivery %d: %s", lease.name, lease.taken["deliveries"], message)
+        self._leases.answer(lease, verdict_of(FanfoldError("stuck", message), None))
+
+    def _give_back(self, leases: list[Lease]) -> None:
+        for lease in leases:
+            self._leases.answer(lease, NOT_STARTED)
+
+    def _earlier_attempts(self, lease: Lease) -> list[Lease]:
+        """Returns the attempts of a job whose handlers are running."""
+        return self._runs.get(lease.name, [])
+
+    def _must_wait(self, leases: list[Lease]) -> bool:
+        """A handler that has only lost its lease is probably still working, so its job must not start again."""
+        return any(not other.ran_too_long for lease in leases for other in self._earlier_attempts(lease))
+
+    async def _run_after_earlier_attempts(self, leases: list[Lease]) -> None:
+        def cancelled() -> bool:
+            return self._must_stop() or is_isolating() or any(lease.stop_reason for lease in leases)
+
+        await until(lambda: cancelled() or not self._must_wait(leases))
+        self._waiting -= 1
+        if not cancelled():
+            self._launch(Call(leases))
             return
+        for lease in leases:
+            if lease.ran_too_long and lease.given_up:
+                # The earlier handler has outlasted the maximum running time too.
+                # That counts, or the job would wait forever.
+                for other in self._earlier_attempts(lease):
+                    other.ran_too_long = True
+                self._leases.answer(lease, verdict_after_stop(lease.given_up))
+        self._give_back(leases)
+        self._freed.set()
+
+    async def _run_alone(self, lease: Lease, turn: object) -> None:
+        def cancelled() -> bool:
+            all_handlers_hang = len(self._running) >= self._concurrency and not self.is_busy()
+            return self._must_stop() or lease.stop_reason is not None or all_handlers_hang
+
+        log.warning("job %s may have crashed its earlier workers, so this process pauses to run it alone", lease.name)
+        async with isolated(turn, cancelled):
+            if not cancelled():
+                self._leases.report_start(lease)  # from this report on, the broker counts a crash against the job
+            await until(lambda: cancelled() or lease.start == "confirmed")
+            if cancelled():
+                self._give_back([lease])
+                return
+            call = Call([lease])
+            self._launch(call)
+            await until(lambda: call not in self._running or _ignores_stop(lease))
+
+    def _launch(self, call: Call) -> None:
         self._running.add(call)
-        self._runs.update((lease.name, lease) for lease in leases)
+        for lease in call.leases:
+            self._runs.setdefault(lease.name, []).append(lease)
         try:
             self._handlers.start(call, len(self._running))
         except RuntimeError as error:  # there is no thread for it, or the program's loop is closed
@@ -259,9 +319,12 @@ class Worker:
         if call.fatal:
             self._fail(call.fatal)
         for lease in call.leases:
-            self._runs.pop(lease.name, None)
+            attempts = self._runs[lease.name]
+            attempts.remove(lease)
+            if not attempts:
+                del self._runs[lease.name]
             self._leases.answer(lease, call.verdicts.get(lease, NOT_STARTED))
         self._running.discard(call)
         self._freed.set()
-        if self._polling:
+        if self._takes.polling:
             asyncio.get_running_loop().call_soon(self._leases.flush)

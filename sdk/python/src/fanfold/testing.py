@@ -14,7 +14,7 @@ from pathlib import Path
 from ._background import submit
 from ._client import Fanfold
 from ._job import Job
-from ._leases import Lease
+from ._leases import Event, Lease
 from ._wire import MAX_BATCH, Json, T, bytes_of, queue_path
 
 __all__ = ["Broker", "DeadLetter", "make_job"]
@@ -30,9 +30,13 @@ class DeadLetter:
     value: bytes
 
 
-def make_job(data: T, *, deliveries: int = 1, key: str | None = None) -> Job[T]:
-    """Makes a job to call a handler with. Its `value` is empty, and a test may set its other fields."""
-    lease = Lease({"job": "test:0:0", "deliveries": deliveries, "key": key}, 0)
+def make_job(data: T, *, deliveries: int | None = None, attempt: int | None = None, key: str | None = None) -> Job[T]:
+    """Makes a job to call a handler with. Its `value` is empty, and a test may set its other fields and its events.
+
+    `deliveries` and `attempt` default to each other, or to 1.
+    """
+    counts = {"deliveries": deliveries or attempt or 1, "attempt": attempt or deliveries or 1}
+    lease = Lease({"job": "test:0:0", "key": key, **counts}, 0, outcomes=False, shutdown=Event())
     return Job(lease, lambda _: data)
 
 

@@ -1,0 +1,91 @@
+"""Fake nodes for the tests."""
+
+import json
+import logging
+import subprocess
+import sys
+import threading
+import unittest
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlsplit
+
+from fanfold import Fanfold, FanfoldError
+
+LIMIT = 60
+OK = {"results": [{"job": "q:0:0"}]}
+logging.getLogger("fanfold").addHandler(logging.NullHandler())
+
+
+def problem(status, code, **more):
+    return {"status": status, "code": code, "detail": code, **more}
+
+
+def jobs(visibility_ms, *receipts, **more):
+    fields = {"key": None, "value": "1", "deliveries": 1, "partition": 0, "visibility_ms": visibility_ms}
+    return {"messages": [{"job": receipt, "receipt": receipt, **fields, **more} for receipt in receipts]}
+
+
+def endless(call):
+    return jobs(90_000, "a") if call["action"] == "take" else OK
+
+
+class Node(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.reply({} if self.path == "/healthz" else self.server.answer({"path": self.path}))
+
+    def do_POST(self):
+        url = urlsplit(self.path)
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
+        call = {"action": url.path.split("/")[-1], "port": self.client_address[1], **dict(parse_qsl(url.query)), **body}
+        call["headers"] = dict(self.headers)
+        self.server.calls.append(call)
+        self.reply(self.server.answer(call))
+
+    def reply(self, body):
+        text = json.dumps(body).encode()
+        with suppress(ConnectionError):
+            self.wfile.write(
+                b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%s" % (body.get("status", 200), len(text), text)
+            )
+
+
+class FakeNodes(unittest.TestCase):
+    def fake(self, *answers):
+        """Starts a fake node for each function, and returns their client."""
+        self.calls = []
+        self.urls = []
+        for answer in answers:
+            server = ThreadingHTTPServer(("127.0.0.1", 0), Node)
+            server.calls = self.calls
+            server.answer = answer
+            threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+            self.addCleanup(server.server_close)
+            self.addCleanup(server.shutdown)
+            self.urls.append(f"http://127.0.0.1:{server.server_port}")
+        queue = Fanfold(self.urls)
+        self.addCleanup(queue.close)
+        return queue
+
+    def work(self, taken, handler, *answers, **options):
+        """Works on a queue that gives one take, and is then deleted."""
+        takes = iter([taken])
+
+        def node(answer):
+            return lambda call: next(takes, problem(404, "not_found")) if call["action"] == "take" else answer(call)
+
+        with self.assertRaisesRegex(FanfoldError, "not_found"):
+            self.fake(*map(node, answers)).subscribe("q", handler, **options)
+
+    def run_program(self, text, answer):
+        """Returns the output of a program that has a client as `queue`."""
+        self.fake(answer)
+        url = self.urls[0].replace("127.0.0.1", "localhost")
+        program = f"import atexit, logging, os, signal, threading, fanfold\nqueue = fanfold.Fanfold({url!r})\n{text}"
+        command = [sys.executable, "-Wignore", "-c", program]
+        return subprocess.check_output(command, stderr=subprocess.STDOUT, timeout=LIMIT, text=True)
+
+    def first(self, action):
+        return next(call for call in self.calls if call["action"] == action)

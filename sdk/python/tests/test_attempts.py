@@ -1,0 +1,374 @@
+"""How a worker reports the end of each attempt: isolation, shutdowns, hangs, lost takes, errors and histories."""
+
+import asyncio
+import pickle
+import socket
+import threading
+import time
+from datetime import datetime, timezone
+from unittest.mock import patch
+from urllib.parse import unquote
+
+from fakes import LIMIT, FakeNodes, problem
+
+from fanfold import Attempt, History, JobError, JobInfo, Message, Reject, Snooze
+from fanfold.testing import make_job
+
+
+def job(receipt, **fields):
+    usual = {"key": None, "value": "1", "deliveries": 1, "partition": 0, "visibility_ms": 90_000}
+    return {"job": receipt, "receipt": receipt, **usual, **fields}
+
+
+def marked(receipt, **fields):
+    return job(receipt, run_alone=True, **fields)
+
+
+def taken(*messages):
+    return {"outcomes": True, "messages": messages}
+
+
+def taken_at_05(*messages):
+    return {"messages": messages}
+
+
+def soon(condition):
+    deadline = time.monotonic() + LIMIT
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError("the condition is still false")
+        time.sleep(0.01)
+
+
+def refusing(action, code):
+    return lambda call: call["action"] == action and problem(409, code)
+
+
+class PaperError(Exception):
+    pass
+
+
+class Broker:
+    """A fake node with a worker.
+
+    It responds to takes with the entries of `takes`, to which a test can add, and otherwise with no jobs.
+    Other requests succeed, unless `respond` returns a response.
+    """
+
+    def __init__(self, test, *takes, respond=lambda _: None):
+        self.takes = list(takes)
+        self.stop = threading.Event()
+        self._test = test
+        self._respond = respond
+        self.queue = test.fake(self._response)
+        self.calls = test.calls
+
+    def _response(self, call):
+        if special := self._respond(call):
+            return special
+        if call["action"] != "take":
+            return {"results": [{} for _ in call.get("receipts", ())]}
+        if not self.takes:
+            time.sleep(0.01)  # in place of a long poll
+        return {"acks": [{} for _ in call.get("ack", ())], **(self.takes.pop(0) if self.takes else taken())}
+
+    def work(self, handler, method="subscribe", **options):
+        subscribe = getattr(self.queue, method)
+        self._worker = threading.Thread(target=subscribe, args=("q", handler), kwargs={"stop": self.stop, **options})
+        self._worker.start()
+        self._test.addCleanup(self.close)
+
+    def close(self):
+        self.stop.set()
+        self._worker.join()
+
+    def of(self, action):
+        return [call for call in self.calls if call["action"] == action]
+
+    def acked(self):
+        return [r for call in self.calls for r in call.get("receipts" if call["action"] == "ack" else "ack", ())]
+
+    def given_back(self):
+        return [receipt for call in self.of("nack") if call.get("not_started") for receipt in call["receipts"]]
+
+
+@patch("fanfold._worker.START_WITHIN", LIMIT)
+class AttemptsTest(FakeNodes):
+    def setUp(self):
+        self.ended = threading.Event()  # releases the handlers that hang
+        self.addCleanup(self.ended.set)
+
+    def verdict_for(self, response, handler, **options):
+        """Runs a handler for one job, and returns the request with its verdict."""
+        self.broker = broker = Broker(self, response)
+        broker.work(handler, **options)
+        soon(lambda: any("receipts" in call for call in broker.calls))
+        broker.close()
+        call = next(call for call in broker.calls if "receipts" in call)
+        return {name: value for name, value in call.items() if name not in ("port", "group", "receipts", "headers")}
+
+    @patch("fanfold._isolation.CONFIRM_WITHIN", LIMIT)
+    def test_a_marked_job_waits_for_the_handlers_and_acks_of_all_clients_and_for_its_confirmation(self):
+        events = []
+
+        def confirm_slowly(call):
+            if call["action"] == "ack":
+                time.sleep(0.1)  # the marked job must not overtake this
+                events.append("ack confirmed")
+
+        def note_report(call):
+            if call.get("started"):
+                events.append(f"report {call['receipts'][0]}")
+
+        def handle_other(delivery):
+            events.append(f"run {delivery.name}")
+            if delivery.name == "other":
+                own.takes.append(taken(job("prefetched"), marked("a", visibility_ms=900), marked("b")))
+                soon(lambda: own.of("extend"))
+                other.takes.append(taken(job("later")))
+
+        def handle_own(batch):
+            events.append(f"run {','.join(delivery.name for delivery in batch)}")
+            time.sleep(0.02)  # time for another job to start by mistake
+            events.append("end")
+
+        other = Broker(self, taken(job("other")), respond=confirm_slowly)
+        own = Broker(self, respond=note_report)
+        other.work(handle_other)
+        own.work(handle_own, "subscribe_batch", concurrency=4)
+        soon(lambda: "run later" in events)
+        # A late report is repeated, at any time.
+        distinct = [event for i, event in enumerate(events) if event == "end" or event not in events[:i]]
+        want = ["run other", "ack confirmed", "report a", "run a", "end", "report b", "run b", "end", "run later"]
+        self.assertEqual(distinct, want)
+        self.assertEqual(own.given_back(), ["prefetched"])
+        self.assertNotIn("started", own.of("extend")[0])
+
+    def test_a_marked_job_does_not_run_if_the_broker_refuses_its_start(self):
+        started = []
+        broker = Broker(self, taken(marked("a")), taken(job("b")), respond=refusing("extend", "lease_ended"))
+        broker.work(lambda delivery: started.append(delivery.name))
+        soon(broker.acked)
+        self.assertEqual(started, ["b"])
+
+    def test_a_shutdown_gives_a_waiting_marked_job_back(self):
+        broker = Broker(self, taken(job("a")), taken(marked("b", visibility_ms=900)))
+        broker.work(lambda _: soon(broker.given_back), concurrency=2)
+        soon(lambda: broker.of("extend"))
+        broker.close()
+        self.assertEqual(broker.given_back(), ["b"])
+        self.assertFalse(any("started" in call for call in broker.of("extend")))
+
+    def test_a_marked_job_does_not_wait_for_a_handler_that_ignores_its_stop(self):
+        def respond(call):
+            return call["action"] == "extend" and call["receipts"] == ["hung"] and problem(409, "ran_too_long")
+
+        broker = Broker(self, taken(job("hung", visibility_ms=900)), taken(marked("a")), respond=respond)
+        broker.work(lambda delivery: delivery.name == "hung" and self.ended.wait(), concurrency=2)
+        soon(broker.acked)
+        self.assertEqual(broker.acked(), ["a"])
+
+    def test_last_attempts_run_together_if_the_broker_isolates_jobs(self):
+        both = threading.Barrier(2)
+        broker = Broker(self, taken(job("a", last_attempt=True), job("b", last_attempt=True)))
+        broker.work(lambda _: both.wait(LIMIT), concurrency=2)
+        soon(lambda: len(broker.acked()) == 2)
+
+    def test_at_0_5_a_second_last_attempt_goes_back_unstarted_and_runs_after_the_first(self):
+        broker = Broker(self, taken_at_05(job("a", last_attempt=True), job("b", last_attempt=True)))
+        broker.work(lambda _: soon(broker.given_back), concurrency=8)
+        soon(broker.acked)
+        broker.takes.append(taken_at_05(job("b", last_attempt=True)))
+        soon(lambda: len(broker.acked()) == 2)
+        self.assertEqual((broker.acked(), broker.given_back(), broker.of("snooze")), (["a", "b"], ["b"], []))
+
+    def test_verdicts_after_the_grace_period(self):
+        for name, end, want in (
+            ("returns", lambda: None, ("nack", True)),
+            ("fails", lambda: OSError("aborted"), ("nack", True)),
+            ("never returns", self.ended.wait, ("nack", True)),
+            ("snoozes", lambda: Snooze(0), ("snooze", None)),
+            ("rejects", lambda: Reject("bad"), ("reject", None)),
+        ):
+
+            def handler(delivery, end=end):
+                self.broker.stop.set()
+                delivery.stopped.wait(LIMIT)
+                return end()
+
+            with self.subTest(name):
+                verdict = self.verdict_for(taken(job("a")), handler, grace=0)
+                self.assertEqual((verdict["action"], verdict.get("interrupted")), want)
+
+    def test_an_async_handler_that_a_shutdown_cancels_is_interrupted(self):
+        async def handler(_):
+            self.broker.stop.set()
+            await asyncio.sleep(LIMIT)
+
+        self.assertTrue(self.verdict_for(taken(job("a")), handler, grace=0)["interrupted"])
+
+    def test_verdicts_during_the_grace_period(self):
+        for result, want in ((None, "ack"), (OSError("out of paper"), "nack"), (Snooze(0), "snooze")):
+            seen = []
+
+            def handler(delivery, result=result, seen=seen):
+                seen.append(bool(delivery.shutdown))
+                self.broker.stop.set()
+                seen.extend((delivery.shutdown.wait(LIMIT), bool(delivery.stopped)))
+                return result
+
+            with self.subTest(want):
+                verdict = self.verdict_for(taken(job("a")), handler)
+                self.assertEqual(seen, [False, True, False])
+                self.assertEqual((verdict["action"], verdict.get("interrupted")), (want, None))
+
+    def test_0_5_gets_no_field_that_it_would_refuse(self):
+        def stopped(delivery):
+            self.broker.stop.set()
+            delivery.stopped.wait(LIMIT)
+
+        failure = self.verdict_for(taken_at_05(job("a")), lambda _: OSError("out of paper"))
+        self.assertEqual(failure, {"action": "nack", "reason": "OSError: out of paper"})
+        self.assertEqual(list(self.verdict_for(taken_at_05(job("a")), stopped, grace=0)), ["action", "reason"])
+
+    def test_a_redelivered_job_stops_the_handler_that_has_lost_its_lease_and_waits_for_it(self):
+        events = []
+
+        def handler(delivery):
+            events.append(f"start {delivery.deliveries}")
+            if delivery.deliveries == 1:
+                soon(lambda: delivery.stopped and broker.of("extend"))
+                events.append(delivery.stop_reason.code)
+
+        broker = Broker(self, taken(job("a")), taken(job("a2", job="a", deliveries=2, visibility_ms=900)))
+        broker.work(handler, concurrency=2)
+        soon(broker.acked)
+        self.assertEqual((events, broker.acked()), (["start 1", "lease_ended", "start 2"], ["a2"]))
+        self.assertEqual(broker.of("snooze"), [])
+
+    def test_a_job_that_hangs_runs_again_until_it_has_half_of_the_handlers_and_then_fails(self):
+        started = []
+
+        def attempt(n):
+            return taken(job(f"a{n}", job="a", deliveries=n, visibility_ms=900))
+
+        def hang(delivery):
+            started.append(delivery.deliveries)
+            delivery.stopped.wait(LIMIT)
+            broker.takes.append(attempt(delivery.deliveries + 1))
+            self.ended.wait()
+
+        broker = Broker(self, attempt(1), respond=refusing("extend", "ran_too_long"))
+        broker.work(hang, concurrency=4)
+        soon(lambda: broker.of("nack"))
+        self.assertEqual((started, broker.of("nack")[0]["receipts"], broker.of("snooze")), ([1, 2], ["a3"], []))
+        self.assertIn("still hang in 2 of this worker's 4 handlers", broker.of("nack")[0]["reason"])
+
+    def test_an_attempt_counts_if_it_runs_too_long_while_it_waits_for_an_earlier_handler(self):
+        again = job("a2", job="a", visibility_ms=900)
+        broker = Broker(self, taken(job("a")), taken(again), respond=refusing("extend", "ran_too_long"))
+        broker.work(lambda _: self.ended.wait(), concurrency=2)
+        soon(lambda: broker.of("nack"))
+        self.assertEqual(broker.of("nack")[0]["receipts"], ["a2"])
+        self.assertIn("ran_too_long", broker.of("nack")[0]["reason"])
+
+    def test_each_take_has_its_own_id_and_a_lost_one_is_abandoned_also_during_a_shutdown(self):
+        def respond(call):
+            if call["action"] == "abandon" and not broker.stop.is_set():
+                broker.stop.set()
+                return problem(503, "unavailable")
+            return None
+
+        broker = Broker(self, taken(), {"status": 502}, respond=respond)
+        broker.queue.subscribe("q", print, stop=broker.stop)
+        ids = [call["headers"]["Fanfold-Take-Id"] for call in broker.of("take")]
+        self.assertEqual(len(set(ids)), len(ids))
+        self.assertEqual([call["take"] for call in broker.of("abandon")], [ids[1], ids[1]])
+
+    @patch("fanfold._takes.OPEN_TAKE", 0)
+    def test_a_shutdown_abandons_a_take_that_stays_open(self):
+        def respond(call):
+            if call["action"] == "take":
+                broker.stop.set()
+                soon(lambda: broker.of("abandon"))
+
+        broker = Broker(self, respond=respond)
+        broker.queue.subscribe("q", print, stop=broker.stop)
+        self.assertEqual(broker.of("abandon")[0]["take"], broker.of("take")[0]["headers"]["Fanfold-Take-Id"])
+
+    def test_a_worker_goes_on_if_0_5_refuses_to_abandon_a_take(self):
+        broker = Broker(self, {"status": 502}, taken_at_05(job("a")), respond=refusing("abandon", "conflict"))
+        broker.work(lambda _: None)
+        soon(broker.acked)
+        broker.close()
+        self.assertEqual(len(broker.of("abandon")), 1)
+
+    @patch("sys.argv", ["/srv/mäiler/__main__.py"])
+    def test_a_worker_sends_its_name_and_a_job_has_its_attempt(self):
+        attempts = []
+        broker = Broker(self, taken(job("a", deliveries=5, attempt=2)), taken_at_05(job("b", deliveries=3)))
+        broker.work(lambda delivery: attempts.append(delivery.attempt))
+        soon(lambda: len(broker.acked()) == 2)
+        headers = broker.of("take")[0]["headers"]
+        self.assertEqual(attempts, [2, 3])
+        self.assertEqual(unquote(headers["Fanfold-Worker"]), f"mäiler on {socket.gethostname()}")
+        self.assertEqual(headers["Fanfold-Isolation"], "true")
+
+    def test_a_nack_has_the_type_the_message_the_cause_and_the_frames_of_the_program(self):
+        def print_page(_):
+            try:
+                raise KeyError("tray")
+            except KeyError as cause:
+                raise PaperError("out of paper") from cause
+
+        error = self.verdict_for(taken(job("a")), print_page)["error"]
+        self.assertEqual((error["type"], error["message"]), (f"{__name__}.PaperError", "out of paper"))
+        self.assertRegex(error["stack"], r"(?s)KeyError: 'tray'.*in print_page\n *raise PaperError")
+        self.assertNotIn("_handlers.py", error["stack"])
+
+    def test_a_long_error_keeps_both_ends_of_its_message_and_its_last_frames(self):
+        def descend(depth):
+            if depth == 0:
+                raise Reject(f"first {'é' * 100_000} last")
+            step(depth - 1)
+
+        def step(depth):  # Python would abbreviate a direct recursion
+            descend(depth)
+
+        verdict = self.verdict_for(taken(job("a")), lambda _: descend(100))
+        message = verdict["error"]["message"]
+        stack = verdict["error"]["stack"]
+        self.assertEqual((verdict["action"], verdict["error"]["type"]), ("reject", "Reject"))
+        self.assertRegex(message, r"^first é+ \[…\] é+ last$")
+        self.assertRegex(stack, r"(?s)^  File .*raise Reject")
+        self.assertNotIn("[…]", stack)
+        self.assertLessEqual(len(message.encode()), 600)
+        self.assertLessEqual(len(stack.encode()), 1500)
+
+    def test_a_job_is_looked_up_with_its_history(self):
+        shown = {"started": 1000, "duration_ms": 20, "worker": "w", "outcome": "failed", "counted": True}
+        history = {"attempts": [{**shown, "error": {"message": "no"}}], "omitted": 2}
+        dead = {"job": "q:0:0", "state": "dead", "deliveries": 1, "last_failure": "no", "history": history}
+        finished = {"job": "q:0:1", "state": "finished", "deliveries": 0}
+        responses = {"/v1/jobs/q:0:0?group=g": dead, "/v1/jobs/q:0:1": finished}
+        queue = self.fake(lambda call: responses[unquote(call["path"])])
+        started = datetime.fromtimestamp(1, timezone.utc)
+        attempt = Attempt(started, 0.02, "w", "failed", True, JobError("", "no", ""), trimmed=False, redriven=False)
+        self.assertEqual(queue.job("q:0:0", group="g"), JobInfo("q:0:0", "dead", 1, "no", History([attempt], 2)))
+        self.assertEqual(queue.job("q:0:1").history, History([], 0))
+
+    def test_publish_and_publish_batch_report_duplicates(self):
+        def respond(call):
+            return {"results": [{"job": "q:0:0", "duplicate": m["value"] == "old"} for m in call["messages"]]}
+
+        queue = self.fake(respond)
+        self.assertIs(queue.publish("q", "old", id="a").duplicate, True)
+        results = queue.publish_batch("q", [Message("new", id="b"), Message("old", id="a")])
+        self.assertEqual([result.duplicate for result in results], [False, True])
+
+    def test_make_job_has_all_fields_of_a_job(self):
+        made = make_job("x", attempt=3)
+        self.assertEqual((made.attempt, made.deliveries, bool(made.shutdown)), (3, 3, False))
+        made.shutdown.set()
+        self.assertTrue(made.shutdown)
+        self.assertEqual(pickle.loads(pickle.dumps(made)).attempt, 3)

@@ -39,9 +39,10 @@ without a shell. Start as many of these workers as you like, on any machines.
 
 The value of the job is the command's standard input. Variables tell the rest:
 JOB_KEY, JOB_HEADER_NAME for the header "name", JOB_NAME, JOB_TOPIC, JOB_PARTITION,
-JOB_OFFSET, JOB_TIMESTAMP (ms since 1970), JOB_GROUP, and JOB_DELIVERY: 1 for the
-first delivery of the job, 2 for the second. JOB_LEFT_OUT names what is too large,
-and a name ends with _BASE64 where the text has a NUL byte.
+JOB_OFFSET, JOB_TIMESTAMP (ms since 1970), JOB_GROUP, JOB_DELIVERY (1 for the first
+delivery of the job, 2 for the second), and JOB_ATTEMPT (the same, without the
+deliveries that do not count towards --max-deliveries). JOB_LEFT_OUT names what is
+too large, and a name ends with _BASE64 where the text has a NUL byte.
 
 What the command's exit status does to the job:
   0          ack: it is done
@@ -53,6 +54,8 @@ A command that fails can say more about this one job. It writes into the files t
 two variables name:
   JOB_DELAY_FILE   30s, 10m or 2d: a nack, and the job is retried after that time
   JOB_REASON_FILE  why it failed, for the dead letter: 'fanfold queue peek' shows it
+'fanfold job show' lists the exit status and the reason of each attempt. With --prefix
+it also has the end of the command's standard error.
 
 A command that cannot do the job yet writes a time such as 10m into JOB_SNOOZE_FILE.
 The job comes again then, whatever the exit status, and this delivery does not count.
@@ -65,7 +68,10 @@ or runs too long, and if its worker is killed or has lost the job. If the worker
 output is closed, it ends with an error.
 
 SIGTERM or Ctrl-C: running jobs finish, others go to other workers at once, and the
-worker ends. A second one ends the running jobs too, which come again.`,
+worker ends. It creates the file that JOB_SHUTDOWN_FILE names, so that a long command
+can save its progress and snooze. A second signal ends the running commands too. Their
+jobs are interrupted: they are retried at once, and the attempt does not count. So is
+the job of a command that dies of SIGTERM or SIGINT while the worker shuts down.`,
 		Example: `  fanfold queue work emails --exec './send.sh "$JOB_HEADER_TO"'
   fanfold queue work thumbnails --exec 'convert - -resize 200 "out/$JOB_KEY.png"' --concurrency 4
   fanfold queue work reports --exec ./report --time-limit 10m --on-failure reject

@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
@@ -155,9 +157,82 @@ func TestQueueWorkDrains(t *testing.T) {
 	awaitQueue(t, "the worker drains", func(admin.QueueState) bool { return strings.Contains(worker.Stderr(), "finishing 1 running job") }, "q")
 	terminate()
 	awaitEnd(t, worker)
-	want(t, worker.Stderr(), "ended by the second signal; nacked", "1 nacked")
+	want(t, worker.Stderr(), "ended by the second signal; interrupted", "1 interrupted")
 	if q := queueOf(t, "q"); *q.Ready != 1 {
 		t.Errorf("after the second signal: %+v", q)
+	}
+}
+
+// TestQueueWorkShutdowns stops workers in several ways while a job runs that is allowed only one delivery.
+func TestQueueWorkShutdowns(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "q", "--max-deliveries", "1")
+	succeed(t, "long\n", "produce", "q")
+	// start runs a script that prints "PID JOB_ATTEMPT" once it is ready for signals.
+	start := func(setup, rest string) (worker *proctest.Process, command int) {
+		t.Helper()
+		script := setup + `; echo "$$ $JOB_ATTEMPT"; ` + rest
+		worker = startProgram(t, proctest.Options{Args: []string{"queue", "work", "q", "--brokers", s.address, "--exec", script}, Limit: processLimit()})
+		awaitQueue(t, "the command runs", func(admin.QueueState) bool { return strings.HasSuffix(worker.Stdout(), "\n") }, "q")
+		attempt := 0
+		if _, err := fmt.Sscan(worker.Stdout(), &command, &attempt); err != nil || attempt != 1 {
+			t.Fatalf("the command has printed %q", worker.Stdout())
+		}
+		return worker, command
+	}
+	terminate := func(pid int) {
+		t.Helper()
+		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+	}
+	drain := func(worker *proctest.Process) {
+		t.Helper()
+		terminate(worker.PID())
+		awaitQueue(t, "the worker drains", func(admin.QueueState) bool { return strings.Contains(worker.Stderr(), "finishing 1 running job") }, "q")
+	}
+
+	// A supervisor signals the command too.
+	worker, command := start(":", "exec sleep 600")
+	drain(worker)
+	terminate(-command)
+	awaitEnd(t, worker)
+	want(t, worker.Stderr(), "ended by the signal that stops the worker; interrupted", "1 interrupted")
+
+	worker, _ = start(`trap 'echo 1ms > "$JOB_SNOOZE_FILE"; exit 1' TERM`, "while :; do sleep 0.05; done")
+	drain(worker)
+	terminate(worker.PID())
+	awaitEnd(t, worker)
+	want(t, worker.Stderr(), "1 snoozed")
+
+	worker, _ = start(":", `until test -e "$JOB_SHUTDOWN_FILE"; do sleep 0.05; done; echo 1ms > "$JOB_SNOOZE_FILE"`)
+	terminate(worker.PID())
+	awaitEnd(t, worker)
+	want(t, worker.Stderr(), "1 snoozed")
+
+	// Without a shutdown, a signal is a failure.
+	r := fanfold(t, "", "queue", "work", "q", "-n", "1", "--prefix", "--exec", `seq 2000 >&2; echo 'no disk' > "$JOB_REASON_FILE"; kill $$`)
+	want(t, r.stderr, "q:0:0 | 2000\n", "1 nacked")
+	jobs, err := client.New(client.Config{Brokers: []string{s.address}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer jobs.Close()
+	job, err := jobs.Jobs("").Get(t.Context(), "q:0:0")
+	if err != nil || job.History == nil {
+		t.Fatalf("%+v, %v", job, err)
+	}
+	var outcomes []string
+	for _, a := range job.History.Attempts {
+		outcomes = append(outcomes, a.Outcome)
+	}
+	want(t, strings.Join(outcomes, " "), "interrupted snoozed snoozed failed")
+	last := job.History.Attempts[len(outcomes)-1].Error
+	if last.Type != "signal: terminated" || last.Message != "no disk" || !strings.HasSuffix(last.Stack, "1999\n2000") {
+		t.Errorf("the last error is %+v", last)
 	}
 }
 

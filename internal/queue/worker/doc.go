@@ -5,9 +5,9 @@
 //
 //	worker.go    taking jobs, and counting what became of them
 //	exec….go     starting a command, its variables, and ending it with its worker
-//	files.go     the files in which a command can write a delay, a snooze and a reason
-//	outcome.go   whether a job is done, released, snoozed or rejected
-//	output.go    lines of output with a prefix
+//	files.go     the files in which a command can write a delay, a snooze and a reason, or see a shutdown
+//	outcome.go   whether a job is done, released, snoozed, interrupted or rejected
+//	output.go    lines of output with a prefix, and the end of the standard error
 //	empty.go     finding out that no job is left
 //
 // A failure of the worker itself must not use up the deliveries of all jobs. So the worker ends

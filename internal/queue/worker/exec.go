@@ -41,7 +41,7 @@ func runJob(ctx context.Context, g *guard, command string, job *client.Message, 
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(job.Value), stdout, stderr
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { // of a job that this worker is itself
-		return slices.ContainsFunc([]string{"JOB_KEY", "JOB_HEADER_", "JOB_LEFT_OUT", delayFile, snoozeFile, reasonFile}, func(name string) bool { return strings.HasPrefix(v, name) })
+		return slices.ContainsFunc([]string{"JOB_KEY", "JOB_HEADER_", "JOB_LEFT_OUT", delayFile, snoozeFile, reasonFile, shutdownFile}, func(name string) bool { return strings.HasPrefix(v, name) })
 	})
 	cmd.Env = append(inherited, variables...)
 	cmd.WaitDelay = killAfter
@@ -67,6 +67,7 @@ func jobVariables(job *client.Message, group string) []string {
 		"JOB_NAME=" + job.Name(),
 		"JOB_TOPIC=" + job.Topic, "JOB_PARTITION=" + strconv.Itoa(int(job.Partition)), "JOB_OFFSET=" + strconv.FormatInt(job.Offset, 10),
 		"JOB_TIMESTAMP=" + strconv.FormatInt(job.Time.UnixMilli(), 10), "JOB_GROUP=" + group, "JOB_DELIVERY=" + strconv.Itoa(job.Deliveries()),
+		"JOB_ATTEMPT=" + strconv.Itoa(job.Attempt()),
 	}
 	add := func(name string, value []byte) {
 		text := string(value)

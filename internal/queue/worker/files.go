@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,6 +23,9 @@ const (
 	reasonFile = "JOB_REASON_FILE"
 )
 
+// shutdownFile is the variable with the name of a file that the worker creates when it begins to shut down.
+const shutdownFile = "JOB_SHUTDOWN_FILE"
+
 // jobFiles is the folder of these files. It lasts as long as the job: systems remove what is
 // old from their folder for temporary files. The files do not exist before the command writes
 // them.
@@ -39,7 +43,27 @@ func (f jobFiles) variables() []string {
 	if f.dir == "" {
 		return nil
 	}
-	return []string{delayFile + "=" + f.path(delayFile), snoozeFile + "=" + f.path(snoozeFile), reasonFile + "=" + f.path(reasonFile)}
+	return []string{
+		delayFile + "=" + f.path(delayFile), snoozeFile + "=" + f.path(snoozeFile), reasonFile + "=" + f.path(reasonFile),
+		shutdownFile + "=" + f.path(shutdownFile),
+	}
+}
+
+// announceShutdown creates the shutdown file when shutdown ends. The caller calls done before take.
+func (f jobFiles) announceShutdown(shutdown context.Context) (done func()) {
+	if f.dir == "" {
+		return func() {}
+	}
+	written := make(chan struct{})
+	stop := context.AfterFunc(shutdown, func() {
+		defer close(written)
+		_ = os.WriteFile(f.path(shutdownFile), nil, 0o600) // without it the command simply runs to its end
+	})
+	return func() {
+		if !stop() {
+			<-written
+		}
+	}
 }
 
 func (f jobFiles) path(variable string) string {

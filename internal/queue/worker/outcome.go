@@ -1,7 +1,9 @@
 package worker
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/fanfold/fanfold/client"
@@ -12,11 +14,12 @@ import (
 type action string
 
 const (
-	jobDone      action = "done"
-	jobNacked    action = "nacked"
-	jobRejected  action = "rejected"
-	jobSnoozed   action = "snoozed"
-	jobCancelled action = "cancelled"
+	jobDone        action = "done"
+	jobNacked      action = "nacked"
+	jobRejected    action = "rejected"
+	jobSnoozed     action = "snoozed"
+	jobCancelled   action = "cancelled"
+	jobInterrupted action = "interrupted"
 )
 
 // outcome is what becomes of a job whose command has ended, and why.
@@ -25,11 +28,35 @@ type outcome struct {
 	why    string
 	delay  time.Duration // of a nacked or snoozed job; 0: the queue's own
 	reason string        // in the command's words; empty: it has written none
+	exit   string        // how the command has ended, such as "exit status 3"; empty: it has not run, or has succeeded
+	stderr string        // the end of its standard error, if the worker has seen that
+}
+
+// commandError is a failed command, for the job's history.
+type commandError struct{ outcome *outcome }
+
+func (e commandError) Error() string { return cmp.Or(e.outcome.reason, e.outcome.why) }
+
+// ErrorType returns the exit status, unless that is the message already.
+func (e commandError) ErrorType() string {
+	if e.outcome.exit == e.Error() {
+		return ""
+	}
+	return e.outcome.exit
+}
+
+// Format adds the end of the standard error for %+v, which the client library reports as the stack trace.
+func (e commandError) Format(f fmt.State, _ rune) {
+	fmt.Fprint(f, e.Error())
+	if f.Flag('+') {
+		fmt.Fprint(f, "\n", e.outcome.stderr)
+	}
 }
 
 // outcomeOf turns the end of a command into the outcome of its job. Only a failure of the job itself
-// can reject it: a job is nacked if its command was killed or could not be run.
-func (cfg *Config) outcomeOf(err error, timedOut, killed bool) outcome {
+// can reject it: a job is nacked if its command could not be run.
+// shutdown says what has ended the command because the worker shuts down, or is empty.
+func (cfg *Config) outcomeOf(err error, timedOut bool, shutdown string) outcome {
 	failure := jobNacked
 	if cfg.RejectOnFailure {
 		failure = jobRejected
@@ -38,10 +65,10 @@ func (cfg *Config) outcomeOf(err error, timedOut, killed bool) outcome {
 	switch {
 	case err == nil:
 		return outcome{action: jobDone}
-	case killed:
-		return outcome{action: jobNacked, why: "ended by the second signal"}
 	case timedOut:
 		return outcome{action: failure, why: "ran for longer than --time-limit"}
+	case shutdown != "":
+		return outcome{action: jobInterrupted, why: "ended by " + shutdown}
 	case !ran, code == exitNotFound, code == exitNotAllowed, code == exitTryLater:
 		return outcome{action: jobNacked, why: err.Error()}
 	}
@@ -51,7 +78,7 @@ func (cfg *Config) outcomeOf(err error, timedOut, killed bool) outcome {
 // add applies what the command has written into its files. A job with a delay is nacked, not
 // rejected. So is a job whose files cannot be read, because they may hold a delay.
 func (v *outcome) add(report jobReport) {
-	if v.action == jobDone {
+	if v.action == jobDone || v.action == jobInterrupted {
 		return
 	}
 	v.delay, v.reason = report.delay, report.reason
@@ -63,8 +90,8 @@ func (v *outcome) add(report jobReport) {
 	}
 }
 
-// snooze applies the snooze file of a command that has ended by itself, whatever its exit status. If the time
-// cannot be read, the job is nacked: the command has not done it.
+// snooze applies the snooze file of a command that has ended by itself or by a shutdown, whatever its exit status.
+// If the time cannot be read, the job is nacked: the command has not done it.
 func (v *outcome) snooze(report jobReport) {
 	switch {
 	case report.snooze > 0:

@@ -1,6 +1,22 @@
 package worker
 
-import "io"
+import (
+	"io"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// tail keeps the end of what is written to it, as much as a job's history has room for.
+type tail struct{ end []byte }
+
+func (t *tail) Write(p []byte) (int, error) {
+	t.end = append(t.end, p[max(0, len(p)-queuewire.MaxStackBytes):]...)
+	t.end = t.end[max(0, len(t.end)-queuewire.MaxStackBytes):]
+	return len(p), nil
+}
+
+func (t *tail) String() string { return strings.ToValidUTF8(string(t.end), "") }
 
 // prefixLines writes whole lines with a prefix. Without an end, a line is written once it is
 // this long.

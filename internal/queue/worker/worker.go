@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Config says what a worker does.
@@ -55,7 +56,7 @@ func Run(ctx, killed context.Context, cfg Config, jobs *client.Client, c *admin.
 		return fmt.Errorf("arrange that commands end with their worker: %w", err)
 	}
 	defer g.close()
-	w := &worker{Config: cfg, admin: c, killed: killed, began: time.Now(), guard: g}
+	w := &worker{Config: cfg, admin: c, shutdown: ctx, killed: killed, began: time.Now(), guard: g}
 	err = w.run(ctx, jobs)
 	w.Note(w.summary())
 	return err
@@ -65,10 +66,11 @@ func Run(ctx, killed context.Context, cfg Config, jobs *client.Client, c *admin.
 // while the commands run, and gives back those for which none has begun.
 type worker struct {
 	Config
-	admin  *admin.Client
-	killed context.Context // running commands are ended when it ends
-	began  time.Time
-	guard  *guard
+	admin    *admin.Client
+	shutdown context.Context // ends with the first signal
+	killed   context.Context // running commands are ended when it ends
+	began    time.Time
+	guard    *guard
 
 	taken, running atomic.Int64   // jobs
 	unanswered     atomic.Int64   // acknowledgements
@@ -76,8 +78,8 @@ type worker struct {
 	noFiles, late  sync.Once      // warnings that are given only once
 	mu             struct {
 		sync.Mutex
-		done, nacked, rejected, snoozed, cancelled, lost int64
-		retries                                          map[jobPlace]bool // with ExitWhenEmpty: jobs that were nacked here
+		done, nacked, rejected, snoozed, cancelled, interrupted, lost int64
+		retries                                                       map[jobPlace]bool // with ExitWhenEmpty: jobs that were nacked here
 	}
 }
 
@@ -144,15 +146,18 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 	}
 	ctx, cancel := context.WithTimeout(w.killed, cmp.Or(w.TimeLimit, math.MaxInt64))
 	defer context.AfterFunc(owned, cancel)()
-	stdout, stderr, close := w.output(job)
+	var lastErrors tail
+	stdout, stderr, close := w.output(job, &lastErrors)
+	announced := files.announceShutdown(w.shutdown)
 	err = runJob(ctx, w.guard, w.Command, job, append(jobVariables(job, w.Queue.Group), files.variables()...), stdout, stderr)
 	close()
 	ended := ctx.Err() // before it was done
 	cancel()
-	v := w.outcomeOf(err, errors.Is(ended, context.DeadlineExceeded), w.killed.Err() != nil)
+	announced()
+	v := w.outcomeOf(err, errors.Is(ended, context.DeadlineExceeded), w.endedByShutdown(err, ended))
 	wrote := files.take()
 	switch code, ran := exitCode(err); {
-	case err == nil || ended != nil:
+	case err == nil || ended != nil || v.action == jobInterrupted:
 	case w.outputClosed():
 		end(errNoOutput)
 		job.GiveBack()
@@ -169,14 +174,32 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 			w.Warn(fmt.Errorf("%s: exit status 0: the job is done, and the delay in %s does not count; end with 75 to have the job again (this is told once)", jobName(job), delayFile))
 		})
 	}
-	if w.killed.Err() == nil {
-		v.add(wrote)
-	}
-	if ended == nil {
+	v.add(wrote)
+	if ended == nil || v.action == jobInterrupted {
 		v.snooze(wrote)
 	}
 	v.stop(context.Cause(owned))
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		v.exit = exit.Error()
+	}
+	v.stderr = lastErrors.String()
 	w.acknowledge(job, v)
+}
+
+// signalsApart is how much later than its command a worker may notice a signal that was sent to both.
+const signalsApart = time.Second
+
+// endedByShutdown returns what has ended a command because the worker shuts down, or "". err is the command's
+// result, and ended is the error of its context. A supervisor such as systemd signals all processes of a service,
+// so a command can die of the signal that asks its worker to finish.
+func (w *worker) endedByShutdown(err, ended error) string {
+	switch {
+	case ended != nil && w.killed.Err() != nil:
+		return "the second signal"
+	case ended == nil && endedByStopSignal(err) && !wait.For(w.shutdown, signalsApart):
+		return "the signal that stops the worker"
+	}
+	return ""
 }
 
 // acknowledge tells the broker what becomes of a job.
@@ -185,11 +208,17 @@ func (w *worker) acknowledge(job *client.Message, v outcome) {
 	case jobDone:
 		job.Ack()
 	case jobRejected:
-		job.Reject(cmp.Or(v.reason, v.why))
+		job.Fail(client.Reject(commandError{&v}))
+	case jobInterrupted:
+		job.Interrupt()
 	case jobSnoozed:
 		job.Snooze(v.delay)
 	default:
-		job.Release(v.delay, cmp.Or(v.reason, v.why))
+		var err error = commandError{&v}
+		if v.delay > 0 {
+			err = client.RetryAfter(v.delay, err)
+		}
+		job.Fail(err)
 	}
 	w.unanswered.Add(1)
 	w.answers.Go(func() {
@@ -207,14 +236,16 @@ func exitCode(err error) (code int, ran bool) {
 	return 0, err == nil
 }
 
-// output is where a job's command writes, and what ends that.
-func (w *worker) output(job *client.Message) (stdout, stderr io.Writer, close func()) {
+// output is where a job's command writes, and what ends that. Only with a prefix does the output pass through the
+// worker, and is the standard error copied to lastErrors. Otherwise a pipe would take the command's terminal away,
+// reorder its two outputs, and break when the command leaves a process behind.
+func (w *worker) output(job *client.Message, lastErrors *tail) (stdout, stderr io.Writer, close func()) {
 	if !w.Prefix {
 		return w.Stdout, w.Stderr, func() {}
 	}
 	name := jobName(job) + " | "
 	out, errors := &prefixLines{out: w.Stdout, prefix: name}, &prefixLines{out: w.Stderr, prefix: name}
-	return out, errors, func() { out.close(); errors.close() }
+	return out, io.MultiWriter(errors, lastErrors), func() { out.close(); errors.close() }
 }
 
 func jobName(job *client.Message) string {
@@ -245,6 +276,8 @@ func (w *worker) record(job *client.Message, v outcome, err error) {
 	case v.action == jobSnoozed:
 		w.mu.snoozed++
 		return
+	case v.action == jobInterrupted:
+		w.mu.interrupted++
 	case v.action == jobRejected:
 		w.mu.rejected++
 	default:
@@ -266,11 +299,14 @@ func (w *worker) summary() string {
 	for _, p := range []struct {
 		n    int64
 		what string
-	}{{w.mu.nacked, "nacked"}, {w.mu.rejected, "rejected"}, {w.mu.snoozed, "snoozed"}, {w.mu.cancelled, "cancelled"}, {w.mu.lost, "not acknowledged"}} {
+	}{
+		{w.mu.nacked, "nacked"}, {w.mu.rejected, "rejected"}, {w.mu.snoozed, "snoozed"}, {w.mu.cancelled, "cancelled"},
+		{w.mu.interrupted, "interrupted"}, {w.mu.lost, "not acknowledged"},
+	} {
 		if p.n > 0 {
 			parts = append(parts, units.FormatCount(p.n)+" "+p.what)
 		}
 	}
-	total := w.mu.done + w.mu.nacked + w.mu.rejected + w.mu.snoozed + w.mu.cancelled + w.mu.lost
+	total := w.mu.done + w.mu.nacked + w.mu.rejected + w.mu.snoozed + w.mu.cancelled + w.mu.interrupted + w.mu.lost
 	return fmt.Sprintf("%s in %s: %s", units.Plural(total, "job"), units.FormatElapsed(time.Since(w.began)), strings.Join(parts, ", "))
 }

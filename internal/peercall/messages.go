@@ -254,8 +254,10 @@ type TakeRequest struct {
 func (q TakeRequest) pack() frame {
 	body := make([]byte, 0, 1+8+len(q.Worker))
 	body = append(body, byte(q.Flags))
-	body = binary.BigEndian.AppendUint64(body, q.ID)
-	body = append(body, q.Worker...)
+	if q.ID != 0 || q.Worker != "" {
+		body = binary.BigEndian.AppendUint64(body, q.ID)
+		body = append(body, q.Worker...)
+	}
 	return frame{key: q.Key, offset: q.Lease, number: q.MaxJobs, millis: q.LockMillis, body: body}
 }
 

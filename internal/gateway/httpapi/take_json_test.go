@@ -35,6 +35,7 @@ func compareTakeAnswer(t *testing.T, text []byte) {
 		Name       string `json:"job"`
 		Receipt    string `json:"receipt"`
 		Deliveries int16  `json:"deliveries"`
+		Attempt    int    `json:"attempt"`
 		Visibility int64  `json:"visibility_ms"`
 		admin.Record
 	}
@@ -42,6 +43,7 @@ func compareTakeAnswer(t *testing.T, text []byte) {
 		{Receipt: "r", Deliveries: 1, Partition: 2, Offset: 3, Timestamp: 4, Key: text, Value: text, Headers: []record.RecordHeader{{Key: text, Value: text}, {}}},
 		{AppendTime: true},
 	}}
+	a.isLast = func(*queueapi.Job) bool { return false }
 	full := admin.RecordOf(&kgo.Record{
 		Topic: "t", Partition: 2, Offset: 3, Timestamp: time.UnixMilli(4), Key: text, Value: text, Headers: []kgo.RecordHeader{{Key: string(text), Value: text}, {}},
 	})
@@ -55,8 +57,8 @@ func compareTakeAnswer(t *testing.T, text []byte) {
 		return value
 	}
 	want := parse(json.Marshal(map[string]any{"acks": resultsOf(a.acks), "messages": []job{
-		{"t:2:3", "r", 1, 1000, full},
-		{"t:0:0", "", 0, 1000, admin.Record{Topic: "t", TimestampType: "append"}},
+		{"t:2:3", "r", 1, 1, 1000, full},
+		{"t:0:0", "", 0, 0, 1000, admin.Record{Topic: "t", TimestampType: "append"}},
 	}}))
 	if got := parse(a.appendTo(nil)); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)

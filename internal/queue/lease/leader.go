@@ -341,7 +341,7 @@ func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
 
 // settleHere returns the share.Standing of the lease for each offset of the request.
 func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) (_ []byte, err error) {
-	o := Outcome{Verdict: Verdict(req.Verdict), Time: units.Millis(req.TimeMillis), NotStarted: req.NotStarted}
+	o := Outcome{Verdict: Verdict(req.Verdict), Time: time.Duration(req.TimeMillis) * time.Millisecond, NotStarted: req.NotStarted}
 	if req.HasError {
 		var ok bool
 		if o.Error, req.Jobs, ok = queuewire.CutError(req.Jobs); !ok {

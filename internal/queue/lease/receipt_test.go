@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -70,7 +71,7 @@ func FuzzReceipt(f *testing.F) {
 
 func TestJobsKeepNullAndEmptyApart(t *testing.T) {
 	headers := []record.RecordHeader{{Key: []byte("h")}, {Key: []byte{}, Value: []byte{}}}
-	b := appendJob(nil, &record.Header{BaseOffset: 7, BaseTimestamp: 9}, &record.Record{OffsetDelta: 1, Value: []byte{}, Headers: headers}, 2)
+	b := appendJob(nil, &record.Header{BaseOffset: 7, BaseTimestamp: 9}, &record.Record{OffsetDelta: 1, Value: []byte{}, Headers: headers}, share.Delivery{Deliveries: 2})
 	want := []Job{{Deliveries: 2, Offset: 8, Timestamp: 9, Value: []byte{}, Headers: headers}}
 	if jobs, err := parseJobs(b); err != nil || !reflect.DeepEqual(jobs, want) {
 		t.Errorf("%+v, %v", jobs, err)
@@ -78,7 +79,7 @@ func TestJobsKeepNullAndEmptyApart(t *testing.T) {
 }
 
 func FuzzBodies(f *testing.F) {
-	f.Add(appendJob(nil, &record.Header{}, &record.Record{Key: []byte("k"), Headers: []record.RecordHeader{{}}}, 1))
+	f.Add(appendJob(nil, &record.Header{}, &record.Record{Key: []byte("k"), Headers: []record.RecordHeader{{}}}, share.Delivery{Deliveries: 3, Uncounted: 2, Alone: true}))
 	f.Add(settleBody([]int64{1, 1 << 40}, "why"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if jobs, _ := parseJobs(b); len(jobs) > len(b) {

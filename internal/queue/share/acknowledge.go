@@ -41,7 +41,7 @@ type Options struct {
 	Delay  time.Duration // for Release: how long the record is held back; 0: the group's backoff
 	Lock   time.Duration // for Renew: the new duration of the lock; 0: the group's
 	Reason string        // for Reject and Release: why the delivery has failed
-	// Error has the details of the failure, for the history. It must be clipped. Reason stands in for a missing message.
+	// Error has the details of the failure, for the history. It must be clipped. Without a type and a message, Reason is its message.
 	Error queuewire.JobError
 	// NotStarted says that the member has not begun the work. After a Release, the delivery does not count, and the
 	// record is not held back. A Snooze is left out of the history.
@@ -97,6 +97,7 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		return false, err
 	}
 	p.noteStarts(acks)
+	p.noteSurvivors(acks)
 	if err := p.checkStops(acks); err != nil {
 		return false, err
 	}

@@ -1,7 +1,6 @@
 package share
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -26,7 +25,9 @@ func (p *Partition) record(r *run, outcome queuewire.Outcome, counted bool, o *O
 	a.Outcome = outcome
 	a.Counted = counted
 	a.Error = o.Error
-	a.Error.Message = cmp.Or(o.Error.Message, queuewire.ClipMiddle(o.Reason, queuewire.MaxErrorMessageBytes))
+	if a.Error.Type == "" && a.Error.Message == "" {
+		a.Error.Message = queuewire.ClipMiddle(o.Reason, queuewire.MaxErrorMessageBytes)
+	}
 	h, _ := r.history.Unpack() // this package has packed it
 	h.Attempts = append(h.Attempts, a)
 	r.history = p.pack(&h)

@@ -16,6 +16,10 @@ type modelRecord struct {
 	status          Status
 	deliveries      int
 	interruptions   int
+	losses          int                 // workers that were lost in a row
+	accounted       bool                // its interruption is counted, though it is still locked
+	outlived        bool                // its member has answered after it had run for too long
+	past            []queuewire.Attempt // only outcome and Counted are set
 	member          string
 	at              time.Time // the lock's end, or when it is available again
 	since           time.Time // when it was acquired; zero: before the leader began
@@ -79,6 +83,8 @@ func newModel(t *rapid.T) *model {
 			Ordered:       rapid.Bool().Draw(t, "ordered"),
 			BehindAfter:   rapid.IntRange(0, 2).Draw(t, "behind after"),
 			MaxRunning:    drawMaxRunning(t),
+
+			RecordsAttempts: rapid.IntRange(0, 3).Draw(t, "records attempts") > 0,
 		},
 	}
 	if rapid.Bool().Draw(t, "backoff") {
@@ -219,6 +225,7 @@ func (m *model) fetch() {
 		Most:          rapid.Int64Range(0, 12).Draw(m.t, "most"),
 		SameKey:       rapid.Bool().Draw(m.t, "same key"),
 		ReportsStarts: rapid.Bool().Draw(m.t, "reports starts"),
+		Worker:        Worker{Name: member, Isolates: member != releasedMember},
 	}
 	if rapid.Bool().Draw(m.t, "finds other batches") {
 		limits.Find = func(offset int64) (int64, bool) { return offset, m.records[offset].exists }
@@ -250,7 +257,10 @@ func (m *model) fetch() {
 			}
 			r.status, r.member, r.at, r.since = Acquired, member, m.now.Add(m.cfg.LockDuration), m.now
 			r.began = m.now
-			if limits.ReportsStarts && !m.cfg.NoRenewal {
+			m.checkMarks(d, r)
+			r.accounted = false
+			r.outlived = false
+			if (limits.ReportsStarts || d.Alone) && !m.cfg.NoRenewal {
 				r.began = time.Time{}
 			}
 			r.stop, r.snoozed = 0, false
@@ -301,7 +311,7 @@ func (m *model) time() {
 		switch r := &m.records[offset]; {
 		case r.status != Acquired || r.in.ID != "":
 		case !r.at.After(m.now):
-			m.release(int64(offset), 0)
+			m.lose(int64(offset))
 		case m.now.Sub(r.since) >= storeLockAfter:
 			m.storeLocks(int64(offset))
 		}
@@ -360,7 +370,15 @@ func (m *model) holes() {
 	}
 }
 
-func (m *model) release(offset int64, delay time.Duration) { m.releaseTo(offset, delay, false) }
+// release ends an attempt that has failed or is stopped.
+func (m *model) release(offset int64, delay time.Duration) {
+	outcome := queuewire.OutcomeFailed
+	if m.records[offset].stop == Overran {
+		outcome = queuewire.OutcomeTimedOut
+	}
+	m.account(offset, outcome, true)
+	m.releaseTo(offset, delay, false)
+}
 
 func (m *model) releaseTo(offset int64, delay time.Duration, itsPlace bool) {
 	r := &m.records[offset]
@@ -460,7 +478,7 @@ func (m *model) acknowledge() {
 			continue
 		}
 		if t == Snooze {
-			m.snooze(first+i, options.Delay)
+			m.snooze(first+i, options)
 			continue
 		}
 		if t == Renew && options.Lock == None {
@@ -473,6 +491,10 @@ func (m *model) acknowledge() {
 				lock = m.cfg.LockDuration
 			}
 			r.at = m.now.Add(lock)
+			if options.Interrupted && r.deliveries > r.interruptions {
+				m.account(first+i, queuewire.OutcomeInterrupted, false)
+			}
+			r.accounted = r.accounted || options.Interrupted
 			r.lockStored = false
 			m.storeLocks(first + i)
 			continue
@@ -485,11 +507,13 @@ func (m *model) acknowledge() {
 			r.status, r.stored = Acknowledged, false
 		case Reject:
 			r.stored = false
+			m.account(first+i, queuewire.OutcomeRejected, true)
 			m.giveUp(first + i)
 		case Release:
 			if options.Interrupted {
 				failure := r.failure
-				if r.interruptions++; r.interruptions >= interruptionsOfFailure {
+				m.account(first+i, queuewire.OutcomeInterrupted, false)
+				if r.interruptions >= interruptionsOfFailure {
 					failure = interruptedText(int8(r.interruptions))
 				}
 				m.releaseTo(first+i, options.Delay, options.Delay == None)
@@ -498,7 +522,7 @@ func (m *model) acknowledge() {
 			}
 			if options.NotStarted && first+i >= m.log {
 				r.status, r.stored, r.at = Available, false, time.Time{}
-				r.deliveries--
+				m.account(first+i, queuewire.OutcomeNotStarted, false)
 				break
 			}
 			m.release(first+i, options.Delay)
@@ -605,7 +629,7 @@ func (m *model) leaveAs(member string) {
 	m.p.Leave(m.now, member)
 	for offset := range m.records {
 		if r := &m.records[offset]; r.status == Acquired && r.member == member {
-			m.release(int64(offset), 0)
+			m.lose(int64(offset))
 		}
 	}
 	m.expiries() // a record that has expired under its lock ends in the same write as its release
@@ -688,6 +712,9 @@ func (m *model) fail() {
 			r := &m.records[offset]
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
 			r.interruptions = int(b.Interruptions)
+			r.losses = int(b.Losses)
+			r.accounted = b.Attempt.Accounted
+			r.past = outcomesOf(b.History)
 			r.rescheduled, r.failure = b.Cause.isRescheduled(), b.Reason
 			r.stop, r.snoozed = b.Stop, b.Cause.IsSnoozed()
 			if b.Ran >= 0 {
@@ -808,6 +835,7 @@ func (m *model) check() {
 	}
 	m.checkReady()
 	m.checkRunning()
+	m.checkHistories()
 	m.checkTurns()
 	if m.paging {
 		m.p.pageOutAt = 0
@@ -848,7 +876,7 @@ func TestRenewal(t *testing.T) {
 		now := time.Unix(1_700_000_000, 0)
 		p := New(now, Config{LockDuration: 30 * time.Second, DeliveryLimit: 5, MaxAcquired: 10, NoRenewal: refused}, State{})
 		read := Reading{To: 3, Batches: []Read{{Last: 2}}}
-		if d := p.Acquire(now, "a", read, Limits{MaxRecords: 3}); len(d) != 1 || d[0] != (Delivery{0, 2, 1}) {
+		if d := p.Acquire(now, "a", read, Limits{MaxRecords: 3}); len(d) != 1 || d[0] != (Delivery{First: 0, Last: 2, Deliveries: 1}) {
 			t.Fatalf("%+v", d)
 		}
 		now = now.Add(20 * time.Second)

@@ -32,7 +32,7 @@ func TestCopiesAreNotDeliveredTogetherWithOriginals(t *testing.T) {
 	l.MoveAhead(l.now, 2, 3, nil)
 	l.seeAll()
 	l.store()
-	for _, want := range []Delivery{{2, 3, 1}, {0, 1, 1}} {
+	for _, want := range []Delivery{{First: 2, Last: 3, Deliveries: 1}, {First: 0, Last: 1, Deliveries: 1}} {
 		got := l.Acquire(l.now, "a", Reading{0, 4, []Read{{First: 0, Last: 3}}}, Limits{MaxRecords: 4, BatchRecords: 4, SameKey: true})
 		if len(got) != 1 || got[0] != want {
 			t.Fatalf("the member gets %v, want %v", got, want)
@@ -182,7 +182,7 @@ func TestRecordsOfAKeyAreTakenTogetherUpToACopy(t *testing.T) {
 		}
 		l.store()
 	}
-	takes(Release, Delivery{0, 0, 1}, Delivery{4, 5, 1})
-	takes(Accept, Delivery{0, 0, 2}, Delivery{4, 5, 2})
-	takes(Accept, Delivery{2, 3, 1})
+	takes(Release, Delivery{First: 0, Last: 0, Deliveries: 1}, Delivery{First: 4, Last: 5, Deliveries: 1})
+	takes(Accept, Delivery{First: 0, Last: 0, Deliveries: 2}, Delivery{First: 4, Last: 5, Deliveries: 2})
+	takes(Accept, Delivery{First: 2, Last: 3, Deliveries: 1})
 }

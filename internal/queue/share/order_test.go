@@ -41,7 +41,7 @@ func TestRecordStaysFinishedWhenTheStartMovesBackOverIt(t *testing.T) {
 	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Last: 1, Types: []Type{Accept}}}, nil); err != nil {
 		t.Fatal(err)
 	}
-	for write, want := range [][]Delivery{{{2, 2, 1}}, {{0, 0, 1}, {2, 2, 1}}} {
+	for write, want := range [][]Delivery{{{First: 2, Last: 2, Deliveries: 1}}, {{First: 0, Last: 0, Deliveries: 1}, {First: 2, Last: 2, Deliveries: 1}}} {
 		changes, _ := p.Flush()
 		stored.Apply(changes)
 		if write == 0 {

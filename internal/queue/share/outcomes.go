@@ -131,7 +131,8 @@ func (p *Partition) account(s span, outcome queuewire.Outcome, row *rule, o *Opt
 		case deliveryLimit: // Acquire has counted it
 		}
 		p.noteLosses(r, row.losses)
-		if outcome != queuewire.OutcomeNotStarted && !o.NotStarted && !r.owner.looks {
+		untried := outcome == queuewire.OutcomeNotStarted || outcome == queuewire.OutcomeSnoozed && o.NotStarted
+		if !untried && !r.owner.looks {
 			p.record(r, outcome, row.limit == deliveryLimit, o)
 		}
 	})
@@ -233,10 +234,11 @@ func (p *Partition) finalReason(r *run, outcome queuewire.Outcome, o *Options) s
 	return "" // Kafka's clients get Kafka's text
 }
 
-// abandon ends the delivery of a run whose member has not answered, and adds it to counter unless it was stopped.
+// abandon ends the delivery of a run whose member has not answered, and adds it to counter if its worker is lost.
 func (p *Partition) abandon(r *run, counter *int64, why string) {
+	mayHaveCrashed := r.stop == Overran && !r.outlived && p.isolates(&r.owner.worker)
 	switch {
-	case r.stop != 0:
+	case r.stop != 0 && !mayHaveCrashed:
 		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
 	case r.owner.looks:
 		p.acknowledge(r.first, r.last, Release, &Options{NotStarted: true})

@@ -36,6 +36,7 @@ type run struct {
 	lastLock      bool // it has run for too long, and renewOnce has extended its lock
 	interruptions int8 // the part of deliveries that does not count for the delivery limit
 	losses        int8 // how many workers in a row were lost while they had it (isolation.go)
+	outlived      bool // its member was heard from after it had run for too long (noteSurvivors)
 	accounted     bool // it is still locked, but its attempt has been counted and recorded (interruptLocked)
 }
 
@@ -82,6 +83,7 @@ func (r *run) end(s Status) {
 	r.stop = 0
 	r.started = 0
 	r.accounted = false
+	r.outlived = false
 	r.cause &^= snoozed
 	if r.expired = false; s != Available {
 		r.blocked = false

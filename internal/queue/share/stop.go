@@ -126,6 +126,16 @@ func (p *Partition) noteStarts(acks []Acknowledgement) {
 	}
 }
 
+// noteSurvivors marks the records that have run for too long, and whose member is still alive. If a lock is longer than
+// Config.MaxRunning, a member that has crashed at once seems to run for too long as well.
+func (p *Partition) noteSurvivors(acks []Acknowledgement) {
+	for i := 0; i < len(acks) && p.stopped > 0; i++ {
+		if a := &acks[i]; a.Last >= p.start {
+			p.changeInMemory(max(a.First, p.start), a.Last, func(r *run) { r.outlived = r.stop == Overran })
+		}
+	}
+}
+
 // checkStops returns an error if a stop refuses one of the acknowledgements.
 func (p *Partition) checkStops(acks []Acknowledgement) *Error {
 	for i := 0; i < len(acks) && p.stopped > 0; i++ {

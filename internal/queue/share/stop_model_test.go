@@ -75,6 +75,7 @@ func (m *model) isStopped(a Acknowledgement, err *Error) (stopped bool) {
 			r.began = began
 		}
 		m.overrun(offset)
+		r.outlived = r.stop == Overran
 		t := a.Types[a.index(offset)]
 		stopped = stopped || r.stop != 0 && t == Renew || r.stop == Overran && (t == Accept || t == Snooze)
 	}
@@ -91,7 +92,7 @@ func (m *model) answerStopped(offset int64, t Type, o Options) bool {
 	case r.stop == 0, r.stop == Overran && (t == Reject || t == Release && o.NotStarted):
 		return false
 	case t == Renew && o.Lock != None:
-	case t == Release, t == Snooze:
+	case t == Release && !o.Interrupted, t == Snooze:
 		m.release(offset, o.Delay)
 	default:
 		m.release(offset, 0)
@@ -99,7 +100,7 @@ func (m *model) answerStopped(offset int64, t Type, o Options) bool {
 	return true
 }
 
-func (m *model) snooze(offset int64, delay time.Duration) {
+func (m *model) snooze(offset int64, o Options) {
 	r := &m.records[offset]
 	r.stored, r.lockStored = false, false
 	m.round = append(m.round, offset)
@@ -108,8 +109,12 @@ func (m *model) snooze(offset int64, delay time.Duration) {
 		return
 	}
 	r.status, r.snoozed = Available, true
-	r.at = m.now.Add(max(delay, time.Millisecond))
-	r.deliveries--
+	r.at = m.now.Add(max(o.Delay, time.Millisecond))
+	past := r.past
+	m.account(offset, queuewire.OutcomeSnoozed, false)
+	if o.NotStarted {
+		r.past = past
+	}
 	if m.cfg.BehindAfter > 0 && !m.cfg.Ordered {
 		m.goBehind(offset)
 	}

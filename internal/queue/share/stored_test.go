@@ -104,6 +104,7 @@ func FuzzUnpack(f *testing.F) {
 		{First: 3, Last: 9, Status: Acknowledged}, {First: 10, Last: 10, Deliveries: 2, NotBefore: time.UnixMilli(1_800_000_000_000), Owner: "m"},
 		{First: 20, Last: 21, Status: Archiving, DeadLetter: 4, Cause: Rejected, Reason: "why"}, {First: 22, Last: 22, Transaction: Transaction{"t", 7, 1}},
 	}))
+	f.Add(Pack(nil, batchesWithAttempts))
 	f.Fuzz(func(t *testing.T, packed []byte) {
 		batches, err := Unpack(nil, packed)
 		if err != nil {

@@ -105,6 +105,9 @@ const (
 	// Hoarded: a worker got more jobs than it can start before their locks run out.
 	Hoarded
 
+	// WrongOutcome: the count, the isolation or the history of a job does not fit the outcomes of its attempts.
+	WrongOutcome
+
 	anomalyKinds
 )
 
@@ -120,7 +123,7 @@ func (k AnomalyKind) String() string {
 		"epoch changed", "commit went back", "commit that nobody made",
 		"redelivered", "two workers", "delivery count went back", "unfinished",
 		"dead letter missing", "two dead letters", "dead letter of an accepted record", "key out of order",
-		"vanished", "stalled", "state grows", "taken away", "delivery used up", "hoarded",
+		"vanished", "stalled", "state grows", "taken away", "delivery used up", "hoarded", "wrong outcome",
 	}[k]
 }
 

@@ -45,6 +45,16 @@ func api(request, body string, want ...string) step {
 	}
 }
 
+// takeWithID takes a job with the take id "lost".
+func takeWithID(c *caller) error {
+	const request = "POST /v1/queues/@/take?wait=30s"
+	answer, err := c.send(c.at.http, request, "", func(r *http.Request) {
+		r.SetBasicAuth(c.user, c.password)
+		r.Header.Set("Fanfold-Take-Id", "lost")
+	})
+	return c.answered(request, answer, err, []string{job})
+}
+
 // bareQueue creates a queue without dead letters.
 func bareQueue(name string) step {
 	return all(api("PUT /v1/queues/"+name, `{"partitions":1,"dead_letter_topic":""}`), spread)
@@ -100,6 +110,9 @@ var httpRows = []row{
 	{"POST /v1/queues/{name}/extend, POST /v1/queues/{name}/nack", toWork, queueWithJob, steps{
 		take, api("POST /v1/queues/@/extend", `{"receipts":["{receipt}"],"visibility":"0s"}`), ready("@", 1),
 		take, api("POST /v1/queues/@/nack", `{"receipts":["{receipt}"],"delay":"1h"}`), queueHas(`"delayed":1`),
+	}},
+	{"POST /v1/queues/{name}/abandon (unreleased)", toWork, queueWithJob, steps{
+		takeWithID, api("POST /v1/queues/@/abandon", `{"take":"lost"}`), ready("@", 1),
 	}},
 	{"POST /v1/queues/{name}/snooze (newer)", toWork, queueWithJob, steps{
 		take, api("POST /v1/queues/@/snooze", `{"receipts":["{receipt}"],"delay":"1h"}`), queueHas(`"snoozed":1`),

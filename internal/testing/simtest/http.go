@@ -28,9 +28,9 @@ func (c *Cluster) NewHTTPClient(number uint32) *HTTPClient {
 // Close closes the client's connections.
 func (c *HTTPClient) Close() { c.transport.CloseIdleConnections() }
 
-// Call sends a request, and decodes the answer into answer, unless that is nil.
-func (c *HTTPClient) Call(ctx context.Context, node int32, method, path string, body []byte, answer any) (status int, err error) {
-	return httpwire.Call(ctx, c.transport, method, fmt.Sprintf("http://%s:%d%s", c.cluster.Node(node).host.IP(), HTTPPort, path), body, answer)
+// Call sends a request, and decodes the answer into answer, unless that is nil. header has names and values.
+func (c *HTTPClient) Call(ctx context.Context, node int32, method, path string, body []byte, answer any, header ...string) (status int, err error) {
+	return httpwire.Call(ctx, c.transport, method, fmt.Sprintf("http://%s:%d%s", c.cluster.Node(node).host.IP(), HTTPPort, path), body, answer, header...)
 }
 
 // httpUser is a publisher or a worker that uses the HTTP API. Each request goes to the next node.

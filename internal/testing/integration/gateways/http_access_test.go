@@ -114,6 +114,7 @@ func TestRoutesAndPrincipals(t *testing.T) {
 		"POST /v1/queues/{name}/snooze":  workers,
 		"POST /v1/queues/{name}/reject":  workers,
 		"POST /v1/queues/{name}/extend":  workers,
+		"POST /v1/queues/{name}/abandon": workers,
 		"GET /v1/queues/{name}/messages": workers,
 		"POST /v1/queues/{name}/purge":   keepers,
 		"POST /v1/queues/{name}/redrive": keepers,
@@ -156,6 +157,8 @@ func TestRoutesAndPrincipals(t *testing.T) {
 				b.want("POST /v1/topics/q/batch", `{"messages":[{},{}]}`, http.StatusOK, root...)
 				taken := b.want("POST /v1/queues/q/take", "", http.StatusOK, root...).Messages[0]
 				switch verb := request[strings.LastIndex(request, "/")+1:]; verb {
+				case "abandon":
+					body = `{"take":"id"}`
 				case "ack", "nack", "reject", "extend":
 					body = fmt.Sprintf(`{"receipts":[%q]}`, taken.Receipt)
 				case "snooze":

@@ -58,6 +58,8 @@ type job struct {
 	Deliveries, Partition  int
 	Visibility             int  `json:"visibility_ms"`
 	LastAttempt            bool `json:"last_attempt"`
+	Attempt                int
+	RunAlone               bool `json:"run_alone"`
 }
 
 // apiRig is a cluster in virtual time, with the queue q.

@@ -1,0 +1,99 @@
+package share
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+var batchesWithAttempts = []Batch{
+	{Last: 1, Deliveries: 2, Interruptions: 2, Losses: 2, History: "h"},
+	{First: 2, Last: 2, Deliveries: 1, Owner: "m", Attempt: OpenAttempt{Worker: Worker{Name: "w", Isolates: true, Take: 9}, StartedMillis: 3, Accounted: true}},
+}
+
+// These bytes are stored from feature level 13 on.
+func TestPackedAttempts(t *testing.T) {
+	sample := []byte{
+		0x58, 0x01, 0x82, 0x80, 0x08, 0x80, 0, 0, 0, 0, 0, 0x80, 0x02, 1, 'h', 0, 0, 0,
+		0x50, 0x01, 0x80, 0, 0, 1, 'm', 0, 0, 0x80, 0xc0, 0, 1, 'w', 9, 6,
+	}
+	if got, err := Unpack(nil, sample); err != nil || !slices.Equal(got, batchesWithAttempts) {
+		t.Errorf("%+v, %v", got, err)
+	}
+	if got := Pack(nil, batchesWithAttempts); !bytes.Equal(got, sample) {
+		t.Errorf("%x", got)
+	}
+}
+
+// takeAll acquires what a worker that isolates can get with one fetch.
+func (f *failing) takeAll(member string) []Delivery {
+	f.p.Flush()
+	f.p.Written(f.now)
+	first, _, _ := f.p.Next(f.now)
+	limits := Limits{MaxRecords: 100, BatchRecords: 100, Worker: Worker{Name: member, Isolates: true}}
+	return f.p.Acquire(f.now, member, Reading{From: first, To: int64(len(f.log)), Batches: f.log[first:]}, limits)
+}
+
+func TestOneLostWorkerDoesNotSlowItsJobs(t *testing.T) {
+	hour := func(int) time.Duration { return time.Hour }
+	f := newFailing(t, Config{DeliveryLimit: 3, Backoff: hour, RecordsAttempts: true}, 100)
+	f.takeAll("killed")
+	f.p.Leave(f.now, "killed")
+	want := []Delivery{{Last: 99, Deliveries: 2, Uncounted: 1}}
+	if got := f.takeAll("next"); !slices.Equal(got, want) {
+		t.Errorf("the next worker gets %+v", got)
+	}
+}
+
+func TestOrdinaryErrorsLeadToNoIsolation(t *testing.T) {
+	f := newFailing(t, Config{DeliveryLimit: 3, RecordsAttempts: true}, 50)
+	for delivery := range int16(3) {
+		if got := f.takeAll("a"); !slices.Equal(got, []Delivery{{Last: 49, Deliveries: delivery + 1}}) {
+			t.Fatalf("the worker gets %+v", got)
+		}
+		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Last: 49, Types: []Type{Release}}}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestRedriveRestoresTheHistoryOnce(t *testing.T) {
+	f := newFailing(t, Config{DeliveryLimit: 5, RecordsAttempts: true}, 1)
+	dead := queuewire.History{Omitted: 4, Attempts: []queuewire.Attempt{{Outcome: queuewire.OutcomeRejected, Counted: true}}}
+	f.work(0) // a copy may fail before its history arrives
+	for range 2 {
+		f.p.RestoreHistory(f.now, 0, dead.Pack())
+	}
+	f.p.RestoreHistory(f.now, 0, "damaged")
+	h := f.p.History(0)
+	if len(h.Attempts) != 2 || h.Omitted != 4 || !h.Attempts[0].Redriven || h.Attempts[1].Outcome != queuewire.OutcomeFailed {
+		t.Errorf("%+v", h)
+	}
+}
+
+func TestHistoriesAboveTheLimitAreAbridged(t *testing.T) {
+	const limit, records = 10_000, 100
+	f := newFailing(t, Config{DeliveryLimit: 5, RecordsAttempts: true}, records)
+	f.p.LimitHistories(limit)
+	failure := Options{Reason: "down", Error: queuewire.JobError{Stack: strings.Repeat("s", 1000)}}
+	for range 2 {
+		f.takeAll("a")
+		for offset := range int64(records) {
+			f.now = f.now.Add(time.Millisecond)
+			if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{First: offset, Last: offset, Types: []Type{Release}, Options: failure}}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if got := f.p.HistoryBytes(); got > limit+queuewire.MaxHistoryBytes+records*16 {
+		t.Errorf("the histories have %d bytes", got)
+	}
+	h := f.p.History(records - 1)
+	if len(h.Attempts) != 1 || h.Omitted != 1 || !h.Attempts[0].Trimmed || f.p.Job(f.now, records-1).Reason != "down" {
+		t.Errorf("the last job has %+v", h)
+	}
+}

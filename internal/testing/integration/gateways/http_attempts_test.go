@@ -1,0 +1,189 @@
+package gateways_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
+	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
+	"github.com/fanfold/fanfold/internal/testing/storetest"
+)
+
+// takeAs takes as a worker that isolates.
+func (s *apiRig) takeAs(node int32, query, id string) (a answer, status int) {
+	status, _ = s.client.Call(s.T.Context(), node, http.MethodPost, "/v1/queues/q/take?"+query, nil, &a,
+		"Fanfold-Isolation", "true", "Fanfold-Worker", "mailer on w%C3%A9b", "Fanfold-Take-Id", id)
+	return a, status
+}
+
+func (s *apiRig) takeOneAs(node int32, query, id string) job {
+	s.T.Helper()
+	a, status := s.takeAs(node, query, id)
+	if len(a.Messages) != 1 {
+		s.T.Fatalf("take?%s at node %d: %d, %+v", query, node, status, a)
+	}
+	return a.Messages[0]
+}
+
+func (s *apiRig) history(node int32, name string) queuewire.History {
+	s.T.Helper()
+	var shown struct{ History queuewire.History }
+	if status, err := s.client.Call(s.T.Context(), node, http.MethodGet, "/v1/jobs/"+name, nil, &shown); err != nil || status != http.StatusOK {
+		s.T.Fatalf("job %s: %d, %v", name, status, err)
+	}
+	return shown.History
+}
+
+// wantHistory compares the outcomes of a job. A star marks one that counts, and a bar a redrive.
+func (s *apiRig) wantHistory(name, want string) queuewire.History {
+	s.T.Helper()
+	h := s.history(s.Nodes, name)
+	var got []string
+	for _, a := range h.Attempts {
+		text := a.Outcome.String()
+		if a.Counted {
+			text += "*"
+		}
+		got = append(got, text)
+		if a.Redriven {
+			got = append(got, "|")
+		}
+	}
+	if text := strings.Join(got, " "); text != want {
+		s.T.Fatalf("job %s has the history %q, want %q", name, text, want)
+	}
+	return h
+}
+
+func (s *apiRig) losePower() {
+	for id := range s.Nodes {
+		s.Node(id+1).Kill(crashfs.DropAll, true)
+	}
+	s.client.Close()
+	s.Mend()
+}
+
+func TestHistorySurvivesFailoversDeathBackupAndRedrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := func(r *simrig.Rig) *apiRig {
+			s := &apiRig{r, r.NewHTTPClient(1)}
+			t.Cleanup(s.client.Close)
+			return s
+		}
+		s := start(simrig.Start(t, nil, simtest.Config{Seed: 1, Nodes: 3}))
+		s.want(1, "PUT /v1/queues/q", `{"max_deliveries":3,"backoff":"0s"}`, http.StatusCreated)
+		s.publish(1, "", "job")
+		began := time.Now()
+		j := s.takeOneAs(1, "visibility=10m", "")
+		s.Pass(7 * time.Second)
+		s.losePower()
+		s.wantHistory("q:0:0", "running")
+		s.settle(2, "nack", j, `,"error":{"type":"Declined","message":"<b>no</b>","stack":"pay.py:7"}`, http.StatusOK)
+		s.settle(3, "nack", s.takeOneAs(2, "wait=5s", ""), `,"interrupted":true`, http.StatusOK)
+		s.settle(1, "snooze", s.takeOneAs(3, "wait=5s", ""), `,"delay":"1s"`, http.StatusOK)
+		s.losePower()
+		for range 2 { // a worker that does not isolate
+			s.take(1, "wait=20s&visibility=1s", 1)
+		}
+		s.Pass(5 * time.Second)
+		const dead = "failed* interrupted snoozed worker_lost* worker_lost*"
+		first := s.wantHistory("q:0:0", dead).Attempts[0]
+		want := queuewire.JobError{Type: "Declined", Message: "<b>no</b>", Stack: "pay.py:7"}
+		if first.Error != want || first.Worker != "mailer on wéb" || first.DurationMillis < 7000 || time.UnixMilli(first.StartedMillis).Sub(began).Abs() > time.Second {
+			t.Errorf("the first attempt is %+v", first)
+		}
+		letter := s.want(1, "POST /v1/queues/dlq.q/take?visibility=0s&wait=5s", "", http.StatusOK).Messages[0]
+		headers := fmt.Sprint(letter.Headers)
+		if strings.Contains(headers, queuewire.DeadHistory) || !strings.Contains(headers, "did not answer before its lock expired; the previous error was: Declined") {
+			t.Errorf("a worker gets the dead letter with %s", headers)
+		}
+
+		restored := start(simrig.Start(t, s.BackUp(storetest.New()), simtest.Config{Seed: 2, Nodes: 1}))
+		restored.wantHistory("q:0:0", dead)
+
+		s.want(2, "POST /v1/queues/q/redrive", "", http.StatusOK)
+		s.losePower()
+		s.settle(1, "reject", s.takeOneAs(3, "wait=5s", ""), "", http.StatusOK)
+		s.Pass(time.Second)
+		s.wantHistory("q:0:0", dead+" | rejected*")
+		copied := s.want(1, "POST /v1/jobs/q:0:0/retry", `{"value":"corrected"}`, http.StatusOK)
+		s.wantHistory(copied.Job, dead+" | rejected* |")
+	})
+}
+
+func TestAbandonedTakeDoesNotCount(t *testing.T) {
+	withAPI(t, 3, `{"max_deliveries":1,"partitions":3}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		lost := s.takeOneAs(1, "visibility=1h", "lost")
+		s.losePower()
+		s.want(2, "POST /v1/queues/q/abandon", `{"take":"another"}`, http.StatusOK)
+		s.take(3, "wait=1s", 0)
+		for range 2 {
+			s.want(2, "POST /v1/queues/q/abandon", `{"take":"lost"}`, http.StatusOK)
+		}
+		again := s.takeOneAs(3, "wait=1s", "next")
+		if again.Deliveries != 1 {
+			s.T.Errorf("the job comes again as %+v", again)
+		}
+		s.wantHistory(again.Job, "running")
+		s.settle(1, "ack", lost, "", http.StatusConflict)
+		s.settle(1, "ack", again, "", http.StatusOK)
+
+		// A long poll that is still open gets no job after it was abandoned, and keeps none from the others.
+		var polls sync.WaitGroup
+		polls.Go(func() {
+			if a, status := s.takeAs(1, "wait=30s", "open"); status != http.StatusConflict {
+				s.T.Errorf("the abandoned poll gets %d, %+v", status, a)
+			}
+		})
+		s.Pass(time.Second)
+		polls.Go(func() { s.takeOneAs(1, "wait=10s", "waiting") })
+		s.want(3, "POST /v1/queues/q/abandon", `{"take":"open"}`, http.StatusOK)
+		s.Pass(time.Second)
+		s.publish(2, "", "second")
+		polls.Wait()
+
+		s.want(1, "POST /v1/queues/q/abandon", `{}`, http.StatusBadRequest)
+		if _, status := s.takeAs(1, "", strings.Repeat("x", 129)); status != http.StatusBadRequest {
+			s.T.Errorf("a long id gets %d", status)
+		}
+	})
+}
+
+// With a delivery limit of 1 or 2, a job that crashes its workers gets no further deliveries.
+func TestLowLimitForgivesNoLostWorker(t *testing.T) {
+	withAPI(t, 1, `{"max_deliveries":2,"backoff":"0s"}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		for range 2 {
+			s.takeOneAs(1, "wait=5s&visibility=1s", "")
+		}
+		s.Pass(2 * time.Second)
+		s.wantHistory("q:0:0", "worker_lost* worker_lost*")
+	})
+}
+
+func TestWaitForIsolationIsNoRunningTime(t *testing.T) {
+	withAPI(t, 1, `{"max_deliveries":3,"backoff":"0s","max_running_time":"10s"}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		for range 2 {
+			s.takeOneAs(1, "wait=5s&visibility=1s", "")
+		}
+		j := s.takeOneAs(1, "wait=5s&visibility=1h", "")
+		if !j.RunAlone || j.Attempt != 1 || j.LastAttempt {
+			s.T.Fatalf("the third delivery is %+v", j)
+		}
+		s.Pass(time.Minute)
+		s.losePower()
+		s.settle(1, "extend", j, `,"started":true`, http.StatusOK)
+		s.Pass(11 * time.Second)
+		s.settle(1, "ack", j, "", http.StatusConflict)
+		s.wantHistory("q:0:0", "worker_lost worker_lost timed_out*")
+	})
+}

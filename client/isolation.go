@@ -182,8 +182,8 @@ func (m *member) startIsolation(suspect *Message) bool {
 // runAlone runs a suspect as the only message of the process, or gives it back.
 func (m *member) runAlone(suspect *Message) {
 	defer suspect.decide(verdict{kind: release, delay: notStarted}) // this does nothing if it has run
-	m.log.Warn("pausing all subscriptions to run a message alone, because its last two workers were lost",
-		"group", m.group, "message", suspect)
+	m.log.Warn("the worker pauses to run a job alone, because the job's last two workers were lost",
+		"group", m.group, "job", suspect.Name())
 	i := m.isolator
 	for _, other := range i.members() {
 		giveBack(other.ready.drain(), notStarted)

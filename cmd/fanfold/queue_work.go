@@ -212,7 +212,7 @@ func (warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= slog
 func (w warnings) Handle(_ context.Context, r slog.Record) error {
 	text := r.Message
 	r.Attrs(func(a slog.Attr) bool {
-		text += ", " + a.Key + " " + a.Value.String()
+		text += ", " + a.Key + " " + a.Value.Resolve().String()
 		return true
 	})
 	w.app.complain(errors.New(text))

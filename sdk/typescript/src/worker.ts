@@ -296,7 +296,7 @@ export class Worker<T> implements Participant {
     this.#waiting.add(call);
     await until(() => cancelled() || !this.#mustWait(call), Infinity);
     this.#waiting.delete(call);
-    if (!cancelled()) return this.#launch(call);
+    if (!cancelled() && !this.#mustWait(call)) return this.#launch(call);
     for (const lease of call.filter((waiting) => waiting.ranTooLong)) {
       // The earlier handler has outlasted the maximum running time too. That counts, or the job would wait forever.
       for (const other of this.#earlierAttempts(lease)) other.ranTooLong = true;
@@ -308,7 +308,8 @@ export class Worker<T> implements Participant {
 
   async #runAlone(lease: Lease): Promise<void> {
     const call = [lease];
-    const cancelled = () => this.#stopping || lease.controller.signal.aborted || this.#allHandlersHang();
+    let gaveUp = false; // it stays true, because the job has then left its place among the waiting ones
+    const cancelled = () => (gaveUp ||= this.#stopping || lease.controller.signal.aborted || this.#allHandlersHang());
     this.transport.warn(`job ${lease.taken.job} may have crashed its earlier workers, so this process pauses to run it alone`);
     await isolate(cancelled, async () => {
       // From this report on, the broker counts a crash against the job.

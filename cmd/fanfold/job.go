@@ -70,7 +70,8 @@ func (a *app) jobVerb(cmd *cobra.Command, action queuewire.JobAction, done strin
 			if isJSON() {
 				return a.writeJSON(shown)
 			} else if action == queuewire.ShowJob {
-				return a.writeJob(shown)
+				full, _ := cmd.Flags().GetBool("full") // newJobShow has added it
+				return a.writeJob(shown, full)
 			}
 			return a.writeChangedJob(done, name, shown)
 		})
@@ -79,20 +80,28 @@ func (a *app) jobVerb(cmd *cobra.Command, action queuewire.JobAction, done strin
 }
 
 func newJobShow(a *app) *cobra.Command {
-	return a.jobVerb(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "show JOB",
 		Short: "Show what became of a job",
 		Long: `Shows a job's state, how often it was delivered, when it is due, who has it, and why
 its last delivery has failed; its state in the other queues of its topic; and its
 key, headers and value.
 
+A table then lists the job's recent attempts, the oldest first: when each started,
+how long it ran, its worker, its outcome, whether it counted towards the delivery
+limit, and its error. The newest stack trace follows. --full and -o json show the
+complete error and the stack trace of every attempt.
+
 Of a finished job the queue knows nothing more: it is done, or was cancelled, purged
 or dropped. The state is "unknown" while the node cannot tell dead from finished:
 the first call about a queue with very many dead letters has it read them. Ask again.`,
 		Example: `  fanfold job show emails:0:17
+  fanfold job show emails:0:17 --full
   fanfold job show orders:2:41 --group billing
   fanfold job show emails:0:17 -o json | jq -j .record.value`,
-	}, queuewire.ShowJob, "", nil)
+	}
+	cmd.Flags().Bool("full", false, "show the complete error and the stack trace of every attempt")
+	return a.jobVerb(cmd, queuewire.ShowJob, "", nil)
 }
 
 func newJobCancel(a *app) *cobra.Command {
@@ -281,7 +290,7 @@ func jobStateText(j *admin.JobInGroup) string {
 func factLines(out *strings.Builder) func(label, text string) {
 	return func(label, text string) {
 		if text != "" {
-			fmt.Fprintf(out, "  %-13s %s\n", label, strings.ReplaceAll(printableLines(text), "\n", "\n"+strings.Repeat(" ", 16)))
+			fmt.Fprintf(out, "  %-13s %s\n", label, strings.ReplaceAll(printable.Lines(text), "\n", "\n"+strings.Repeat(" ", 16)))
 		}
 	}
 }
@@ -294,7 +303,7 @@ func jobInGroupText(j *admin.JobInGroup) string {
 	return text
 }
 
-func (a *app) writeJob(j *admin.ShownJob) error {
+func (a *app) writeJob(j *admin.ShownJob, fullErrors bool) error {
 	var out strings.Builder
 	line := factLines(&out)
 	fmt.Fprintln(&out, a.outStyle.heading(j.Name.String()))
@@ -321,6 +330,7 @@ func (a *app) writeJob(j *admin.ShownJob) error {
 	for _, note := range j.Notes {
 		line("note", note)
 	}
+	a.writeHistory(&out, &j.JobInGroup, fullErrors)
 	_, err := io.WriteString(a.stdout, out.String())
 	return err
 }
@@ -341,13 +351,4 @@ func encodedText(text *string, encoding string) string {
 		shown = "(" + encoding + ") " + shown
 	}
 	return shown
-}
-
-// printableLines is for a user's text that may have several lines.
-func printableLines(text string) string {
-	lines := strings.Split(strings.TrimRight(text, "\r\n"), "\n")
-	for i, line := range lines {
-		lines[i] = printable.Line(strings.TrimSuffix(line, "\r"))
-	}
-	return strings.Join(lines, "\n")
 }

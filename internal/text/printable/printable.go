@@ -48,6 +48,16 @@ func Line(text string) string {
 	return string(out)
 }
 
+// Lines is Line for a text that keeps its line breaks, except those at its end. A tab becomes four spaces, because
+// stack traces are indented with tabs.
+func Lines(text string) string {
+	lines := strings.Split(strings.TrimRight(text, "\r\n"), "\n")
+	for i, line := range lines {
+		lines[i] = Line(strings.ReplaceAll(strings.TrimSuffix(line, "\r"), "\t", "    "))
+	}
+	return strings.Join(lines, "\n")
+}
+
 // pass makes a Writer pass the next byte unchanged. It is random, so that no user's text has it.
 var pass = []byte("\x00" + rand.Text())
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/payload"
+	"github.com/fanfold/fanfold/internal/text/printable"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/web/console/assets"
 )
@@ -46,6 +47,7 @@ func (c *Console) funcs() template.FuncMap {
 		"dict":     dict,
 
 		"errorText": errorText,
+		"printable": printable.Lines,
 		"nodeIDs":   admin.JoinIDs,
 		"numbers":   units.FormatNumbers,
 		"millis": func(ms any) string {

@@ -82,7 +82,8 @@ func (r *request) draft() (d draft, err error) {
 			d.IDHeader = h.Key
 		}
 		line := h.Key + "=" + string(h.Value)
-		if h.Key == "" || h.Value == nil || strings.Contains(h.Key, "=") || len(d.Headers)+len(line) > draftBytes || !fitsField([]byte(line), "\r\n") {
+		// A dead letter's history is nothing that a person could edit.
+		if h.Key == "" || h.Key == queuewire.DeadHistory || h.Value == nil || strings.Contains(h.Key, "=") || len(d.Headers)+len(line) > draftBytes || !fitsField([]byte(line), "\r\n") {
 			d.Kept, d.keptAt = append(d.Kept, h), append(d.keptAt, i)
 		} else {
 			d.Headers += line + "\n"

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -12,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/payload"
 )
 
@@ -99,6 +101,9 @@ func (r *request) recordView() (*recordView, error) {
 	record, err := r.readRecord(r.get("topic"))
 	if err != nil {
 		return nil, err
+	}
+	if r.get("job") != "" { // the page of a job shows its history as a table
+		record.Headers = slices.DeleteFunc(record.Headers, func(h kgo.RecordHeader) bool { return h.Key == queuewire.DeadHistory })
 	}
 	v := newRecordView(record)
 	v.MayPublish = r.get("dead") == "" && r.may(queue.OpPublish, record.Topic, "") // the page of a dead job offers an edit

@@ -23,6 +23,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/fanfold/fanfold/internal/groupcall"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/silence"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -100,6 +101,7 @@ type Client struct {
 	contact     firstContact
 	transactors transactors
 	ignored     ignoredFields
+	duplicates  queuewire.DuplicateFinder
 
 	versionChecked atomic.Bool // see checkVersion
 }

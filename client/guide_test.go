@@ -39,6 +39,14 @@ func remind(ctx context.Context, c *client.Client, to string) (name string, err 
 	return c.PublishJob(ctx, m) // the name is for Jobs.Get, Cancel and Retry
 }
 
+func acceptWebhook(ctx context.Context, c *client.Client, eventID string, body []byte) error {
+	published := c.PublishJobs(ctx, client.Message{Topic: "webhooks", ID: eventID, Value: body})[0]
+	if published.Duplicate {
+		fmt.Println("already queued as", published.Name)
+	}
+	return published.Err
+}
+
 var (
 	errNoSuchAddress = errors.New("no such address")
 	errTooMany       = errors.New("too many requests")

@@ -25,14 +25,11 @@ func (m *Message) Name() string {
 	return queuewire.JobName{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}.String()
 }
 
-// PublishJob is [Client.Publish], and returns the name of the job.
+// PublishJob is [Client.Publish], and returns the name of the job. For a duplicate, that is the name of the first job
+// with its ID. [Client.PublishJobs] also reports whether a message was a duplicate.
 func (c *Client) PublishJob(ctx context.Context, m Message) (name string, _ error) {
-	places := make([]place, 1)
-	if err := c.publishAt(ctx, nil, []Message{m}, places)[0]; err != nil {
-		return "", err
-	}
-	m.Partition, m.Offset = places[0].partition, places[0].offset
-	return m.Name(), nil
+	published := c.PublishJobs(ctx, m)[0]
+	return published.Name, published.Err
 }
 
 // JobState is what one group does with a job.

@@ -84,6 +84,9 @@ without its newline; what follows the last newline is a record too, if only an
 empty one. So a file is its records joined by newlines, any bytes and empty
 files included, and consume --rebuild writes the files again.
 
+If the queue with the topic's name has a --dedup-window, the summary reports which
+records are duplicates, and the first job with their id. A duplicate is no failure.
+
 Only acknowledged records are counted. The first failure stops the rest, and
 the exit status is 1.`,
 		Example: `  echo hello | fanfold produce greetings
@@ -151,7 +154,7 @@ func (f *produceFlags) add(cmd *cobra.Command) {
 	flags.IntVar(&f.maxInflight, "max-inflight", 5, "`number` of requests to a broker at a time; only without --idempotent")
 	flags.BoolVar(&f.idempotent, "idempotent", true, "let brokers drop what a retry sends twice, and keep the order")
 	flags.BoolVar(&f.autoCreate, "auto-create", true, "let the broker create a missing topic, if it is configured to")
-	flags.BoolVarP(&f.verbose, "verbose", "v", false, "sum up each partition too")
+	flags.BoolVarP(&f.verbose, "verbose", "v", false, "sum up each partition too, and list the first duplicates")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "no progress and no summary")
 }
 
@@ -324,10 +327,13 @@ func (a *app) noteSent(s records.Summary, m *records.Meter, verbose bool) {
 	if s.Files != nil {
 		line += ", from " + units.Plural(int64(*s.Files), "file")
 	}
-	if s.Job != "" {
+	if s.Duplicate {
+		line += ", a duplicate of " + s.Job + ": no new job"
+	} else if s.Job != "" {
 		line += ", as " + s.Job
 	}
 	a.note(line)
+	a.noteDuplicates(&s, verbose)
 	if n := len(s.Skipped); n > 0 {
 		a.note(fmt.Sprintf("skipped what is no regular file: %s of them, the first: %s", units.FormatCount(int64(n)), s.Skipped[0]))
 	}
@@ -338,6 +344,27 @@ func (a *app) noteSent(s records.Summary, m *records.Meter, verbose bool) {
 	t.Heading = a.errStyle.heading
 	for _, p := range s.Partitions {
 		t.Row(p.Partition, p.Records, units.FormatBytes(p.Bytes), p.First, p.Last)
+	}
+	// If standard error cannot be written, nobody can be told.
+	_ = t.Write(a.stderr)
+}
+
+func (a *app) noteDuplicates(s *records.Summary, verbose bool) {
+	if s.DuplicatesUnknown > 0 && s.ChecksDuplicates {
+		a.note(fmt.Sprintf("duplicates: unknown for %s, which the broker could not check", units.Plural(s.DuplicatesUnknown, "record")))
+	}
+	if s.Duplicates == 0 || s.Duplicate { // the summary of a single record has said it
+		return
+	}
+	first := s.DuplicateRecords[0]
+	a.note(fmt.Sprintf("duplicates: %s made no new job; for example, %s is a duplicate of %s", units.Plural(s.Duplicates, "record"), first.Record, first.Job))
+	if !verbose {
+		return
+	}
+	t := table.New(table.Left("RECORD"), table.Left("DUPLICATE OF"))
+	t.Heading = a.errStyle.heading
+	for _, d := range s.DuplicateRecords {
+		t.Row(d.Record, d.Job)
 	}
 	// If standard error cannot be written, nobody can be told.
 	_ = t.Write(a.stderr)

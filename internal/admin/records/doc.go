@@ -15,5 +15,5 @@
 //	source.go, source_*.go        records from lines, formats and files
 //
 // Goroutines: those of the franz-go clients, which end before [Reading.Run] or [Publisher.Close]
-// returns, and one that watches for a time-out during [Publisher.Run].
+// returns, and two during [Publisher.Run]: one watches for a time-out, and one checks for duplicates.
 package records

@@ -14,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/recordtext"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -38,7 +39,8 @@ type Publisher struct {
 	// stop ends the reading of input at the first failure.
 	stop context.CancelCauseFunc
 
-	answers answers
+	answers    answers
+	duplicates *duplicateCheck
 
 	mu struct {
 		sync.Mutex
@@ -86,7 +88,7 @@ func NewPublisher(ctx context.Context, connect Connect, cfg PublishConfig, sourc
 	if err != nil {
 		return nil, err
 	}
-	p := &Publisher{client: c, cfg: cfg, source: source, timeout: c.Timeout(), accepts: takes}
+	p := &Publisher{client: c, cfg: cfg, source: source, timeout: c.Timeout(), accepts: takes, duplicates: newDuplicateCheck(cfg.Topic)}
 	p.mu.partitions = make(map[int32]*SentPartition)
 	p.Warnings = append(source.ignoredHeaders(ctx, c, cfg.Topic), source.beyondRetention(ctx, c, cfg.Topic)...)
 	if source.KeepTimestamps && takes.restamps {
@@ -120,6 +122,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 		context.AfterFunc(sending, func() { timer.Stop() })
 	})()
 	defer p.watch(cancel)()
+	defer p.duplicates.start(sending, p.client)()
 	var inputErr error
 	for record, err := range p.source.records(reading, int(p.limit)) {
 		if err != nil {
@@ -242,6 +245,9 @@ func (p *Publisher) acknowledged(r *kgo.Record, err error) {
 	bytes, offset := len(r.Key)+len(r.Value), r.Offset
 	if p.cfg.Acks == AcksNone {
 		offset = -1
+	}
+	if queuewire.HasID(r.Headers) {
+		p.duplicates.add(queuewire.RecordPosition{Partition: r.Partition, Offset: offset})
 	}
 	p.Meter.add(bytes)
 	p.mu.Lock()

@@ -12,7 +12,7 @@ import (
 // must not change.
 type Summary struct {
 	Topic            string          `json:"topic"`
-	Job              string          `json:"job,omitempty"` // the name of a single record
+	Job              string          `json:"job,omitempty"` // the name of a single record, or of the job that it duplicates
 	Records          int64           `json:"records"`
 	Bytes            int64           `json:"bytes"`
 	Failed           int64           `json:"failed"`
@@ -24,6 +24,13 @@ type Summary struct {
 	BytesPerSecond   float64         `json:"bytes_per_second"`
 	Partitions       []SentPartition `json:"partitions"`
 	Error            string          `json:"error,omitempty"`
+
+	// These refer to the queue that has the topic's name. Records also counts the duplicates, because they are stored.
+	Duplicate         bool        `json:"duplicate,omitempty"` // the single record is one
+	Duplicates        int64       `json:"duplicates,omitempty"`
+	DuplicateRecords  []Duplicate `json:"duplicate_records,omitempty"`  // the first listedDuplicates of them
+	DuplicatesUnknown int64       `json:"duplicates_unknown,omitempty"` // records with an id that could not be checked
+	ChecksDuplicates  bool        `json:"-"`                            // false with AcksNone, Apache Kafka and Fanfold 0.5
 }
 
 // SentPartition is what was acknowledged in one partition.
@@ -57,5 +64,6 @@ func (p *Publisher) Summary(failure error) Summary {
 	if s.Acknowledged && s.Records == 1 && len(s.Partitions) == 1 {
 		s.Job = queuewire.JobName{Topic: s.Topic, Partition: s.Partitions[0].Partition, Offset: s.Partitions[0].First}.String()
 	}
+	p.duplicates.report(&s)
 	return s
 }

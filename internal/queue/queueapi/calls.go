@@ -43,6 +43,8 @@ func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *qu
 		a.Stopping, err = s.wouldStop(ctx, c, call.Rights)
 	case call.Preview != nil:
 		a.Removes, err = s.Preview(ctx, c, *call.Preview)
+	case call.Duplicates != nil:
+		a.Duplicates, err = s.FindDuplicates(ctx, c, *call.Duplicates)
 	case call.Purge != nil:
 		a.Purged, err = s.purge(ctx, c, *call.Purge)
 	}

@@ -37,6 +37,9 @@ type Call struct {
 	Schedule *ScheduleCall `json:"schedule,omitempty"`
 	Rights   *RightsChange `json:"rights,omitempty"`
 	Preview  *Preview      `json:"preview,omitempty"`
+
+	Duplicates *FindDuplicates `json:"duplicates,omitempty"`
+
 	// File is an admin.FileCall. Programs that use the library do not link its types.
 	File json.RawMessage `json:"file,omitempty"`
 
@@ -58,6 +61,8 @@ type Answer struct {
 	Schedules Schedules   `json:"schedules,omitzero"`
 	Stopping  Stopping    `json:"stopping,omitzero"`
 	Removes   *Removals   `json:"removes,omitempty"`
+
+	Duplicates FoundDuplicates `json:"duplicates,omitzero"`
 
 	File json.RawMessage `json:"file,omitempty"` // an admin.FileAnswer
 }
@@ -150,9 +155,9 @@ func CallOf(request *kmsg.Tags) (*Call, *Failure) {
 		return nil, Fail(kerr.InvalidRequest, "", "the call about queues cannot be read: %.200s; is the client newer than the broker?", err.Error())
 	}
 	if byteOf(c.Create != nil)+byteOf(c.Delete != nil)+byteOf(c.Describe != nil)+byteOf(c.List != nil)+byteOf(c.Purge != nil)+
-		byteOf(c.Job != nil)+byteOf(c.Find != nil)+byteOf(c.Peek != nil)+byteOf(c.Change != nil)+
+		byteOf(c.Job != nil)+byteOf(c.Find != nil)+byteOf(c.Peek != nil)+byteOf(c.Change != nil)+byteOf(c.Duplicates != nil)+
 		byteOf(c.Schedule != nil)+byteOf(c.Rights != nil)+byteOf(c.Preview != nil)+byteOf(c.File != nil) != 1 {
-		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, rights, preview, file, peek, change, job and find")
+		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, rights, preview, file, peek, change, duplicates, job and find")
 	}
 	if r.Src = TagValue(request, tagEditedValue); c.Job != nil && c.Job.Edit != nil && c.Job.Edit.HasValue {
 		if c.Job.Edit.Value = append([]byte{}, r.CompactBytes()...); r.Complete() != nil {

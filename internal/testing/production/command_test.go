@@ -76,6 +76,10 @@ var commandRows = []row{
 	{"produce", toPublish, queue, steps{
 		command("produce @"), ready("@", 1), command("produce @ --delay 1h --priority 1 --ttl 2h --id one"), queueHas(`"delayed":1`),
 	}},
+	{"produce (duplicate) (unreleased)", toPublish, command("queue create @ -p 1 --dedup-window 5m"), steps{
+		command("produce @ --id one -o json", `"job": "@:0:0"`, "!duplicate"),
+		command("produce @ --id one -o json", `"job": "@:0:0"`, `"duplicate": true`),
+	}},
 	{"produce (to a new topic)", "create,write topic @", nil, steps{command("produce @ --auto-create"), stored("@", job)}},
 	{"consume", "read topic @", topicWithJob, steps{command("consume @ --exit", job)}},
 	{"consume (classic group)", toWork, topicWithJob, steps{command("consume @ -g @ -n 1", job), committed(1)}},
@@ -120,6 +124,7 @@ var commandRows = []row{
 	{"queue purge (dead letters)", toRedrive, deadJob, steps{command("queue purge @ --dead-letters --yes"), dead(0)}},
 	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
 	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
+	{"job show (history) (unreleased)", toPeek, deadJob, steps{command("job show @:0:0 --full", `rejected +yes +bad-address`)}},
 	{"job show, job find (newer)", toPeek, all(deadJob, addJob), steps{
 		command("job show @:0:0", "dead", "bad-address", job, "!note"), command("job find @ "+job, `@:0:0 +dead`, `@:0:1 +ready`),
 	}},

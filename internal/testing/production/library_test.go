@@ -30,6 +30,9 @@ var libraryRows = []row{
 		library("AckWith"), ready("@", 0), addJob, library("AckAllWith"), ready("@", 0), stored("@-results", job+".*"+job),
 	}},
 	{"PublishJob (newer)", toPublish, queue, steps{library("PublishJob", "@:0:0")}},
+	{"PublishJobs (unreleased)", toPublish, command("queue create @ -p 1 --dedup-window 5m"), steps{
+		library("PublishJobs", "Name:@:0:0 Duplicate:false DuplicateUnknown:false", "Name:@:0:0 Duplicate:true"),
+	}},
 	{"Jobs, Get, Find, Name (newer)", toPeek, all(deadJob, addJob), steps{
 		library("Get", "State:dead .*bad-address"), library("Find", "@:0:0 dead", "@:0:1 ready"),
 	}},

@@ -12,12 +12,17 @@ import (
 // proctest.GatewaysRelease is compiled without this file. The last release is compiled with it, so it may use only what that has.
 func init() { newer = callJobs }
 
+// publishTwice is set by duplicates.go.
+var publishTwice func(ctx context.Context, c *client.Client, queue string) error
+
 // callJobs acts on the first job of the queue. ok is false if there is no such case.
 func callJobs(ctx context.Context, c *client.Client, name, queue string) (ok bool, err error) {
 	var job *client.Job
 	switch jobs, first := c.Jobs(""), queue+":0:0"; name {
 	case "PublishJob":
 		return true, show(c.PublishJob(ctx, client.Message{Topic: queue, Value: []byte("hello-job")}))
+	case "PublishJobs":
+		return true, publishTwice(ctx, c, queue)
 	case "Schedules":
 		return true, callSchedules(ctx, c.Schedules(), queue)
 	case "Find":

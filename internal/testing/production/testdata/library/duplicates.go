@@ -1,0 +1,22 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/fanfold/fanfold/client"
+)
+
+// No release is compiled with this file.
+func init() {
+	publishTwice = func(ctx context.Context, c *client.Client, queue string) error {
+		for range 2 {
+			published := c.PublishJobs(ctx, client.Message{Topic: queue, ID: "one", Value: []byte("hello-job")})[0]
+			if published.Err != nil {
+				return published.Err
+			}
+			fmt.Printf("%+v\n", published)
+		}
+		return nil
+	}
+}

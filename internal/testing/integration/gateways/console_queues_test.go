@@ -158,7 +158,7 @@ func TestFromTheOverviewToADeadJobAndBack(t *testing.T) {
 	}
 	q.wantReady(3)
 	b.get(list).want(200, "There are no dead jobs")
-	b.get(strings.TrimPrefix(job.request, "GET ")).want(200, "ready", "!SMTP 550")
+	b.get(strings.TrimPrefix(job.request, "GET ")).want(200, "ready", "!Why it failed").find(`(?s)id="job-attempts".*(SMTP 550).*was then redriven`)
 	b.get(q.path("/job", "state", "dead", "job", "0-0")).want(404, "This job is not dead now")
 	log, err := os.ReadFile(site.audit)
 	must(t, err)

@@ -36,7 +36,8 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 		case queuewire.TagNotStarted:
 			a.Options.NotStarted = true
 		case queuewire.TagInterrupted:
-			a.Options.Interrupted = !slices.Contains(a.Types, share.Renew) // with a renewal it would mean more
+			a.Options.ShuttingDown = slices.Contains(a.Types, share.Renew)
+			a.Options.Interrupted = !a.Options.ShuttingDown
 		case queuewire.TagError:
 			a.Options.Error, _, _ = queuewire.CutError(value) // the schema has checked this already
 		case queuewire.TagRan:

@@ -166,6 +166,9 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 	case a.delay > 0:
 		queuewire.Delay(tags, min(a.delay, queuewire.MaxDelay))
 	}
+	if a.kind == renew && a.from.part.member.shutsDown() {
+		queuewire.Interrupted(tags)
+	}
 	if a.lock > 0 {
 		queuewire.Lock(tags, a.lock)
 	}

@@ -39,34 +39,57 @@ func (m *Message) Interrupt() {
 	m.decide(verdict{kind: release, delay: interrupted, reason: interruptedText})
 }
 
-// awaitHandlers waits for the pool. When running ends, the handlers get stopWithin to return, and the messages of
-// the remaining ones are interrupted.
+// shutsDown reports whether the subscription of a member has begun to shut down.
+func (m *member) shutsDown() bool { return m.active != nil && m.active.Err() != nil }
+
+// announceShutdown renews the messages that are in a handler. From now on each renewal says that the worker shuts down,
+// so the attempts do not count if a supervisor kills the process before the handlers return.
+func (p *partition) announceShutdown(now time.Time) {
+	p.mu.Lock()
+	s := p.mu.session
+	for _, d := range p.mu.open {
+		for i := d.next; i < len(d.states); i++ {
+			if m := &d.states[i]; m.state.Load() == working && m.stopped() == nil && m.inHandler() {
+				p.renewUnchanged(m, now)
+			}
+		}
+	}
+	p.mu.Unlock()
+	if s != nil {
+		s.hurry()
+	}
+}
+
+// awaitHandlers waits for the pool. A handler that has ignored the stop of its message may never return. If there is
+// one, all get only a little more time after running has ended.
 func (m *member) awaitHandlers(running context.Context) {
 	returned := make(chan struct{})
 	go func() {
 		defer close(returned)
 		m.pool.wg.Wait()
 	}()
-	remind := time.NewTicker(closeWithin)
-	defer remind.Stop()
-	for running.Err() == nil {
+	announce := time.After(watchEvery) // most handlers return sooner, and need no renewal
+	look := time.NewTicker(closeWithin)
+	defer look.Stop()
+	for late := false; ; late = running.Err() != nil {
 		select {
 		case <-returned:
 			return
-		case <-running.Done():
-		case <-remind.C:
-			if n := m.abandoned.Load(); n > 0 {
-				m.log.Warn("handlers of stopped messages have not returned; Subscribe waits for them until Options.Grace is over",
-					"queue", m.queue, "group", m.group, "messages", n)
+		case now := <-announce:
+			for _, p := range m.partitions() {
+				p.announceShutdown(now)
 			}
+			continue
+		case <-look.C:
 		}
-	}
-	select {
-	case <-returned:
-	case <-time.After(stopWithin):
-		m.log.Error("handlers ignore the end of Options.Grace; Subscribe returns without them", "queue", m.queue, "group", m.group)
-		for _, unfinished := range m.messagesIn(working) {
-			unfinished.in.giveUp(verdict{kind: release, delay: interrupted, reason: interruptedText})
+		n := m.abandoned.Load()
+		if n == 0 {
+			continue
+		}
+		m.log.Warn("handlers of stopped messages have not returned; Subscribe waits for them until Options.Grace is over",
+			"queue", m.queue, "group", m.group, "messages", n)
+		if late {
+			return
 		}
 	}
 }

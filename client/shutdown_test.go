@@ -34,10 +34,10 @@ func TestOutcomesOfAShutdown(t *testing.T) {
 		{"reject", afterGrace(client.Reject(errFull)), "rejected"},
 		{"success", afterGrace(nil), ""},
 		{"panic", func(ctx context.Context) error { panic(afterGrace(errFull)(ctx)) }, "(interrupted)"},
-		{"hang", func(ctx context.Context) error {
+		{"success long after the grace period", func(ctx context.Context) error {
 			wait.For(context.WithoutCancel(ctx), 10*time.Second)
 			return nil
-		}, "(interrupted)"},
+		}, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {

@@ -102,9 +102,7 @@ func (p *partition) watchRunning(now time.Time) (unbegun []*incoming) {
 					m.began = max(now.Sub(d.came), 1)
 				}
 			case limit > 0 && d.ran(m, now) >= limit, asksExtended && state == working && d.kept(m).After(now.Add(2*askCancelledEvery)):
-				// The lock keeps its end, in case the limit was raised.
-				lock := max(d.lockEnd(m).Sub(now), time.Millisecond)
-				p.mu.extends = append(p.mu.extends, &extension{message: m, lock: lock, done: make(chan error, 1)})
+				p.renewUnchanged(m, now) // the limit may have been raised
 				p.mu.reported = now
 			}
 		}
@@ -115,6 +113,12 @@ func (p *partition) watchRunning(now time.Time) (unbegun []*incoming) {
 		s.hurry()
 	}
 	return unbegun
+}
+
+// renewUnchanged queues a renewal after which the lock of a message has the same end. The caller holds mu.
+func (p *partition) renewUnchanged(m *incoming, now time.Time) {
+	lock := max(m.source.(*delivery).lockEnd(m).Sub(now), time.Millisecond)
+	p.mu.extends = append(p.mu.extends, &extension{message: m, lock: lock, done: make(chan error, 1)})
 }
 
 // ran returns for how long a message has been worked on, or 0. The caller holds the partition's mutex.

@@ -35,8 +35,7 @@ type Options struct {
 	// 16 s and so on, up to 10 minutes.
 	Backoff func(delivery int) time.Duration
 	// Grace is how long handlers may go on after the context of Subscribe has ended. Then their
-	// own context ends with [ErrShutdown]. Zero means that it never does. Subscribe and SubscribeBatch
-	// wait five more seconds, and then interrupt the messages of the remaining handlers and return.
+	// own context ends with [ErrShutdown]. Zero means that it never does.
 	Grace time.Duration
 	// BatchSize and BatchWait are for SubscribeBatch: the most messages of a batch, and how long
 	// to wait for more after the first one. Zero means 100 messages and 100 ms.

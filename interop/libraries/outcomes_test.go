@@ -99,6 +99,23 @@ func deploys(s *stage) {
 	s.equal("the history", outcomes(s.history(w, "long-a")), "(interrupted) (interrupted) (interrupted)")
 }
 
+// A supervisor kills a worker whose handler outlasts the shutdown. The lock's end shows that the worker has extended
+// the job. It does so twice, so the second extension began after the shutdown.
+func killedInShutdown(s *stage) {
+	s.create(settings{"max_deliveries": 1, "visibility": "6s"})
+	s.put(s.held("long", 1)...)
+	w := s.work(1)
+	name := s.awaitLines(w, "start long-a ", 1)[0][1]
+	must(s.T, w.Terminate())
+	for range 2 {
+		before := s.call("GET /jobs/"+name, "").Until
+		await(s.T, "an extension", func() bool { return s.call("GET /jobs/"+name, "").Until > before+500 })
+	}
+	w.Kill()
+	s.awaitDepth(depth{ready: 1})
+	s.equal("the history", outcomes(s.history(w, "long-a")), "(interrupted)")
+}
+
 // The grace period is an hour, so the handler can only have reacted to the beginning of the shutdown.
 func snoozeAtShutdown(s *stage) {
 	s.create(settings{"max_deliveries": 1})

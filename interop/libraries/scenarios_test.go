@@ -43,6 +43,7 @@ var scenarios = []struct {
 	{name: "hanging-job", libraries: allHandlers, run: hangingJob},
 	{name: "timed-out-job", libraries: all, run: timedOutJob},
 	{name: "deploys", libraries: allHandlers, run: deploys},
+	{name: "killed-in-shutdown", libraries: allHandlers, run: killedInShutdown},
 	{name: "snooze-at-shutdown", libraries: allHandlers, run: snoozeAtShutdown},
 	{name: "lost-take", libraries: overHTTP, run: lostTake},
 	{name: "cancelled-job", libraries: allHandlers, run: cancelledJob},

@@ -193,15 +193,21 @@ func (r *request) reject() error {
 func (r *request) extend() error {
 	var body struct {
 		receipts
-		Visibility *string `json:"visibility"`
-		Started    bool    `json:"started"`
+		Visibility   *string `json:"visibility"`
+		Started      bool    `json:"started"`
+		ShuttingDown bool    `json:"shutting_down"`
 	}
 	if err := r.decode(&body); err != nil {
 		return err
 	}
 	o := queueapi.Outcome{Verdict: queueapi.Extend, Time: r.visibility(body.Visibility)}
-	if body.Started {
+	switch {
+	case body.Started && body.ShuttingDown:
+		r.fail("a worker that shuts down starts no job: leave out started, or nack the job with not_started")
+	case body.Started:
 		o.Verdict = queueapi.ExtendStarted
+	case body.ShuttingDown:
+		o.Verdict = queueapi.ExtendInShutdown
 	}
 	return r.settle(body.receipts, o)
 }

@@ -39,10 +39,13 @@ const (
 	Postpone    Verdict = 13 // a Snooze after which the job has its old place in the queue
 	endWaits    Verdict = 14 // for no job: see EndWaits
 	abandonTake Verdict = 15 // for the jobs of a take, whose id is sent in place of the lease: see AbandonTake
+
+	// ExtendInShutdown is an Extend after which the loss of the worker is an interruption. Release 0.5 does not know it.
+	ExtendInShutdown Verdict = 16
 )
 
 // Extends reports whether the caller keeps the job.
-func (v Verdict) Extends() bool { return v == Extend || v == ExtendStarted }
+func (v Verdict) Extends() bool { return v == Extend || v == ExtendStarted || v == ExtendInShutdown }
 
 // NoDelay, as the Time of a Release, makes the job ready at once.
 const NoDelay = -time.Millisecond
@@ -88,7 +91,9 @@ func (o Outcome) acknowledgement() (share.Type, share.Options) {
 	case ExtendStarted:
 		return share.Renew, share.Options{Lock: o.Time, Ran: time.Nanosecond}
 	case Abandon:
-		return share.Renew, share.Options{Lock: o.Time, Interrupted: true}
+		return share.Renew, share.Options{Lock: o.Time, ShuttingDown: true, Interrupted: true}
+	case ExtendInShutdown:
+		return share.Renew, share.Options{Lock: o.Time, ShuttingDown: true}
 	case Snooze, Postpone:
 		return share.Snooze, share.Options{
 			Delay: o.Time, InPlace: o.Verdict == Postpone, Refused: true, Reason: o.Reason, Error: o.Error, NotStarted: o.NotStarted,

@@ -56,16 +56,20 @@ func (s *Service) AbandonTake(ctx context.Context, c Caller, q Queue, id lease.T
 	return classify(inner(s).Leases.AbandonTake(ctx, from, id), Unavailable)
 }
 
-// clipOutcome brings the texts of an outcome within their limits.
-func (s *Service) clipOutcome(o Outcome) Outcome {
+// fitOutcome brings the texts of an outcome within their limits, and leaves out what the cluster cannot record yet.
+func (s *Service) fitOutcome(o Outcome) Outcome {
 	o.Reason = cmp.Or(o.Reason, o.Error.String())
 	if o.Error == (queuewire.JobError{}) && len(o.Reason) > queuewire.MaxReasonBytes {
 		o.Error.Message = o.Reason // the reason keeps only its start, and the history both ends
 	}
 	o.Reason = queuewire.ClipReason(o.Reason)
 	o.Error = o.Error.Clipped()
-	if !s.RecordsAttempts() {
-		o.Error = queuewire.JobError{}
+	if s.RecordsAttempts() {
+		return o
+	}
+	o.Error = queuewire.JobError{}
+	if o.Verdict == ExtendInShutdown {
+		o.Verdict = Extend
 	}
 	return o
 }

@@ -28,16 +28,17 @@ type (
 
 // The verdicts, and the Time of a Release that makes the job ready at once.
 const (
-	Ack           = lease.Ack
-	Release       = lease.Release
-	Reject        = lease.Reject
-	Extend        = lease.Extend
-	Return        = lease.Return
-	Snooze        = lease.Snooze
-	Postpone      = lease.Postpone
-	Abandon       = lease.Abandon
-	ExtendStarted = lease.ExtendStarted
-	NoDelay       = lease.NoDelay
+	Ack              = lease.Ack
+	Release          = lease.Release
+	Reject           = lease.Reject
+	Extend           = lease.Extend
+	Return           = lease.Return
+	Snooze           = lease.Snooze
+	Postpone         = lease.Postpone
+	Abandon          = lease.Abandon
+	ExtendStarted    = lease.ExtendStarted
+	ExtendInShutdown = lease.ExtendInShutdown
+	NoDelay          = lease.NoDelay
 )
 
 // StayVisible is a visibility time-out of 0 s, for a Take or as the Time of an Extend. The job is
@@ -189,7 +190,7 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	if err != nil {
 		return nil, err
 	}
-	errs := s.settleAs(ctx, c, q, from, receipts, s.clipOutcome(o))
+	errs := s.settleAs(ctx, c, q, from, receipts, s.fitOutcome(o))
 	for i := range errs {
 		errs[i] = classify(errs[i], Unavailable)
 	}

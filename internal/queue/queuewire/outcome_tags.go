@@ -14,11 +14,12 @@ import (
 
 // Tags of an acknowledgement batch.
 const (
-	TagInterrupted = 10006 // int8, 0: the records are released because the worker shuts down
+	TagInterrupted = 10006 // int8, 0: the worker shuts down
 	TagError       = 10007 // three strings: the type, the message and the stack trace of an error
 )
 
-// Interrupted says that an acknowledgement releases its records because the worker shuts down.
+// Interrupted says that the worker shuts down. The attempts of released records are interrupted. So are those of renewed
+// records, if the worker is lost before it answers.
 func Interrupted(batch *kmsg.Tags) { batch.Set(TagInterrupted, []byte{0}) }
 
 // SetError adds the details of an error to an acknowledgement that releases or rejects its records.

@@ -47,8 +47,10 @@ type Options struct {
 	// record is not held back. A Snooze is left out of the history.
 	NotStarted bool
 	// Interrupted is for Release: the worker has stopped in an orderly way (outcomes.go). With the delay
-	// None, the record keeps its place. With Renew, the record stays locked, because the work may go on.
+	// None, the record keeps its place. With ShuttingDown, it says that the member will not answer again.
 	Interrupted bool
+	// ShuttingDown is for Renew: if the member is lost from now on, the attempt is interrupted.
+	ShuttingDown bool
 	// InPlace is for Snooze: the record does not go behind those that wait.
 	InPlace bool
 	// Refused is for Snooze: Reason says why the work could not be done for now.
@@ -192,7 +194,7 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 		next = a.Last + 1
 	}
 	for _, a := range acks {
-		if p.cfg.NoRenewal && slices.Contains(a.Types, Renew) {
+		if p.cfg.NoRenewal && slices.Contains(a.Types, Renew) && !a.Options.ShuttingDown {
 			return &Error{InvalidRecordState, "the group does not let its members extend locks (share.renew.acknowledge.enable)"}
 		}
 		in := a.Options.Transaction
@@ -234,15 +236,25 @@ func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 	case AcceptIn:
 		p.acceptIn(first, last, o.Transaction)
 	case Renew:
-		// The lock is stored, so that it survives a change of the leader.
-		lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
-		p.change(first, last, func(r *run) { r.lock, r.lockStored, r.renewed = lock, true, true })
-		if o.Interrupted {
-			p.interruptLocked(first, last, o)
-		}
+		p.renew(first, last, o)
 	default:
 		p.endAttempt(first, last, outcome, o)
 	}
+}
+
+// renew extends locks, and stores them so that they survive a change of the leader.
+func (p *Partition) renew(first, last int64, o *Options) {
+	lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
+	p.change(first, last, func(r *run) {
+		r.lockStored = true
+		if !p.cfg.NoRenewal { // with that setting, only the notice of a shutdown gets here
+			r.lock = lock
+			r.renewed = true
+		}
+		if o.ShuttingDown {
+			p.noteShutdown(r, o)
+		}
+	})
 }
 
 // outcomeOf returns the outcome that an acknowledgement reports.

@@ -56,7 +56,7 @@ func (p *Partition) History(offset int64) queuewire.History {
 		return queuewire.History{}
 	}
 	h, _ := r.history.Unpack() // this package has packed it
-	if r.status == Acquired && !r.accounted && !r.owner.looks {
+	if r.status == Acquired && !r.owner.looks {
 		h.Attempts = append(h.Attempts, p.attemptOf(r))
 	}
 	return h

@@ -12,7 +12,7 @@ import (
 
 var batchesWithAttempts = []Batch{
 	{Last: 1, Deliveries: 2, Interruptions: 2, Losses: 2, History: "h"},
-	{First: 2, Last: 2, Deliveries: 1, Owner: "m", Attempt: OpenAttempt{Worker: Worker{Name: "w", Isolates: true, Take: 9}, StartedMillis: 3, Accounted: true}},
+	{First: 2, Last: 2, Deliveries: 1, Owner: "m", Attempt: OpenAttempt{Worker: Worker{Name: "w", Isolates: true, Take: 9}, StartedMillis: 3, ShuttingDown: true}},
 }
 
 // These bytes are stored from feature level 13 on.

@@ -17,7 +17,7 @@ type modelRecord struct {
 	deliveries      int
 	interruptions   int
 	losses          int                 // workers that were lost in a row
-	accounted       bool                // its interruption is counted, though it is still locked
+	shuttingDown    bool                // its member has said so
 	outlived        bool                // its member has answered after it had run for too long
 	past            []queuewire.Attempt // only outcome and Counted are set
 	member          string
@@ -258,7 +258,7 @@ func (m *model) fetch() {
 			r.status, r.member, r.at, r.since = Acquired, member, m.now.Add(m.cfg.LockDuration), m.now
 			r.began = m.now
 			m.checkMarks(d, r)
-			r.accounted = false
+			r.shuttingDown = false
 			r.outlived = false
 			if (limits.ReportsStarts || d.Alone) && !m.cfg.NoRenewal {
 				r.began = time.Time{}
@@ -442,7 +442,8 @@ func (m *model) acknowledge() {
 			types = append(types, Type(rapid.IntRange(0, 4).Draw(m.t, "type")))
 		}
 	}
-	mine := last < m.p.End() && !(m.cfg.NoRenewal && slices.Contains(types, Renew))
+	shuttingDown := rapid.IntRange(0, 2).Draw(m.t, "shutting down") == 0
+	mine := last < m.p.End() && (shuttingDown || !m.cfg.NoRenewal || !slices.Contains(types, Renew))
 	for offset := first; offset <= last && mine; offset++ {
 		mine = m.records[offset].status == Acquired && m.records[offset].member == member
 	}
@@ -455,6 +456,7 @@ func (m *model) acknowledge() {
 		NotStarted: rapid.IntRange(0, 3).Draw(m.t, "not started") == 0,
 	}
 	options.Interrupted = rapid.IntRange(0, 3).Draw(m.t, "interrupted") == 0
+	options.ShuttingDown = shuttingDown
 	options.Ran = rapid.SampledFrom([]time.Duration{0, 0, time.Second, 25 * time.Second}).Draw(m.t, "ran")
 	acks := []Acknowledgement{{First: first, Last: last, Types: types, Options: options}}
 	done, err := m.p.Acknowledge(m.now, member, acks, m.token)
@@ -490,11 +492,13 @@ func (m *model) acknowledge() {
 			if lock == 0 {
 				lock = m.cfg.LockDuration
 			}
-			r.at = m.now.Add(lock)
-			if options.Interrupted && r.deliveries > r.interruptions {
-				m.account(first+i, queuewire.OutcomeInterrupted, false)
+			if !m.cfg.NoRenewal {
+				r.at = m.now.Add(lock)
 			}
-			r.accounted = r.accounted || options.Interrupted
+			if options.ShuttingDown && options.Interrupted && !m.cfg.RecordsAttempts && r.deliveries > r.interruptions {
+				r.interruptions++
+			}
+			r.shuttingDown = r.shuttingDown || options.ShuttingDown && m.cfg.RecordsAttempts
 			r.lockStored = false
 			m.storeLocks(first + i)
 			continue
@@ -511,13 +515,7 @@ func (m *model) acknowledge() {
 			m.giveUp(first + i)
 		case Release:
 			if options.Interrupted {
-				failure := r.failure
-				m.account(first+i, queuewire.OutcomeInterrupted, false)
-				if r.interruptions >= interruptionsOfFailure {
-					failure = interruptedText(int8(r.interruptions))
-				}
-				m.releaseTo(first+i, options.Delay, options.Delay == None)
-				r.failure = failure
+				m.interrupt(first+i, options.Delay)
 				continue
 			}
 			if options.NotStarted && first+i >= m.log {
@@ -713,7 +711,7 @@ func (m *model) fail() {
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
 			r.interruptions = int(b.Interruptions)
 			r.losses = int(b.Losses)
-			r.accounted = b.Attempt.Accounted
+			r.shuttingDown = b.Attempt.ShuttingDown
 			r.past = outcomesOf(b.History)
 			r.rescheduled, r.failure = b.Cause.isRescheduled(), b.Reason
 			r.stop, r.snoozed = b.Stop, b.Cause.IsSnoozed()

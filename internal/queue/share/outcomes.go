@@ -120,9 +120,6 @@ func (p *Partition) endAttempt(first, last int64, outcome queuewire.Outcome, o *
 // The caller changes their state next, which causes the write.
 func (p *Partition) account(s span, outcome queuewire.Outcome, row *rule, o *Options) {
 	p.changeInMemory(s.first, s.last, func(r *run) {
-		if r.accounted {
-			return
-		}
 		switch row.limit {
 		case noLimit:
 			r.deliveries--
@@ -138,16 +135,14 @@ func (p *Partition) account(s span, outcome queuewire.Outcome, row *rule, o *Opt
 	})
 }
 
-// interruptLocked accounts for an interruption now, but leaves the records locked, because the work may go on.
-func (p *Partition) interruptLocked(first, last int64, o *Options) {
-	for offset := first; offset <= last; {
-		r := p.runs.at(offset)
-		s := span{offset, min(r.last, last)}
-		if r.attempts() > 0 { // a call that is repeated at a leader without Config.RecordsAttempts must not make it negative
-			p.account(s, queuewire.OutcomeInterrupted, &rules[queuewire.OutcomeInterrupted], o)
-		}
-		p.change(s.first, s.last, func(r *run) { r.accounted = true })
-		offset = s.last + 1
+// noteShutdown applies a renewal by a member that shuts down. Supervisors kill a process whose handlers take too long
+// to return, and that is still a deploy and not a crash.
+func (p *Partition) noteShutdown(r *run, o *Options) {
+	switch {
+	case p.cfg.RecordsAttempts:
+		r.shuttingDown = true
+	case o.Interrupted && r.attempts() > 0: // release 0.5 can only store the count, so it is raised in advance
+		r.interruptions = min(r.interruptions+1, MaxInterruptions)
 	}
 }
 
@@ -242,6 +237,8 @@ func (p *Partition) abandon(r *run, counter *int64, why string) {
 		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
 	case r.owner.looks:
 		p.acknowledge(r.first, r.last, Release, &Options{NotStarted: true})
+	case r.shuttingDown:
+		p.acknowledge(r.first, r.last, Release, &Options{Interrupted: true, Delay: None, Reason: why})
 	default:
 		*counter += r.size()
 		p.endAttempt(r.first, r.last, queuewire.OutcomeWorkerLost, &Options{Reason: why})

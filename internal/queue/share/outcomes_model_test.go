@@ -2,6 +2,7 @@ package share
 
 import (
 	"slices"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -24,9 +25,6 @@ func (m *model) checkMarks(d Delivery, r *modelRecord) {
 // account notes how the attempt of a locked record has ended.
 func (m *model) account(offset int64, outcome queuewire.Outcome, counted bool) {
 	r := &m.records[offset]
-	if r.accounted {
-		return
-	}
 	switch {
 	case outcome == queuewire.OutcomeSnoozed, outcome == queuewire.OutcomeNotStarted:
 		r.deliveries--
@@ -44,6 +42,17 @@ func (m *model) account(offset int64, outcome queuewire.Outcome, counted bool) {
 	}
 }
 
+func (m *model) interrupt(offset int64, delay time.Duration) {
+	r := &m.records[offset]
+	failure := r.failure
+	m.account(offset, queuewire.OutcomeInterrupted, false)
+	if r.interruptions >= interruptionsOfFailure {
+		failure = interruptedText(int8(r.interruptions))
+	}
+	m.releaseTo(offset, delay, delay == None)
+	r.failure = failure
+}
+
 // lose ends the attempt of a member that has not answered.
 func (m *model) lose(offset int64) {
 	r := &m.records[offset]
@@ -51,6 +60,10 @@ func (m *model) lose(offset int64) {
 	forgiven := m.isolates(r.member) && !ranAlone
 	if r.stop == Cancelled || r.stop == Overran && (r.outlived || !m.isolates(r.member)) {
 		m.release(offset, 0)
+		return
+	}
+	if r.shuttingDown {
+		m.interrupt(offset, None)
 		return
 	}
 	earlier := r.failure

@@ -24,7 +24,7 @@ import (
 //	           and if that is not empty, producer id and epoch, both signed. If the highest bit of the cause
 //	           is set, the running time in milliseconds (signed) and the stop (a byte) follow. If the
 //	           highest bit of the stop is set, these follow: a byte with the losses in bits 0 to 5, whether
-//	           the worker isolates and whether the attempt is accounted for; the history; the worker's
+//	           the worker isolates and whether it shuts down; the history; the worker's
 //	           name; its take; and the start of the attempt in milliseconds (signed)
 //	bit 7      blocked by its key; only in the pages of a Partition
 const (
@@ -46,8 +46,8 @@ const packedAttempts = 1 << 7
 
 // These are added to the losses.
 const (
-	packedIsolates  = 1 << 6
-	packedAccounted = 1 << 7
+	packedIsolates     = 1 << 6
+	packedShuttingDown = 1 << 7
 )
 
 // Pack appends batches, which are in the order of their offsets and do not overlap.
@@ -116,8 +116,8 @@ func packAttempts(dst []byte, b *Batch) []byte {
 	if b.Attempt.Worker.Isolates {
 		flags |= packedIsolates
 	}
-	if b.Attempt.Accounted {
-		flags |= packedAccounted
+	if b.Attempt.ShuttingDown {
+		flags |= packedShuttingDown
 	}
 	dst = append(dst, flags)
 	for _, text := range [...]string{string(b.History), b.Attempt.Worker.Name} {
@@ -191,12 +191,12 @@ func (r *unpacker) details(b *Batch) {
 
 func (r *unpacker) attempts(b *Batch) {
 	flags := r.Uint8()
-	b.Losses = int8(flags &^ (packedIsolates | packedAccounted))
+	b.Losses = int8(flags &^ (packedIsolates | packedShuttingDown))
 	b.History = queuewire.PackedHistory(r.text())
 	b.Attempt = OpenAttempt{
 		Worker:        Worker{Name: r.text(), Isolates: flags&packedIsolates != 0, Take: r.Uvarint()},
 		StartedMillis: r.Varint(),
-		Accounted:     flags&packedAccounted != 0,
+		ShuttingDown:  flags&packedShuttingDown != 0,
 	}
 }
 

@@ -205,7 +205,7 @@ func (p *Partition) runOf(b Batch) run {
 	if r.owner != nil {
 		r.owner.worker = b.Attempt.Worker
 		r.started = b.Attempt.StartedMillis
-		r.accounted = b.Attempt.Accounted
+		r.shuttingDown = b.Attempt.ShuttingDown
 	}
 	return r
 }

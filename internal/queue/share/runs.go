@@ -37,7 +37,7 @@ type run struct {
 	interruptions int8 // the part of deliveries that does not count for the delivery limit
 	losses        int8 // how many workers in a row were lost while they had it (isolation.go)
 	outlived      bool // its member was heard from after it had run for too long (noteSurvivors)
-	accounted     bool // it is still locked, but its attempt has been counted and recorded (interruptLocked)
+	shuttingDown  bool // see Options.ShuttingDown
 }
 
 func (r *run) size() int64 { return r.last - r.first + 1 }
@@ -82,7 +82,7 @@ func (r *run) end(s Status) {
 	r.began, r.waits = 0, false
 	r.stop = 0
 	r.started = 0
-	r.accounted = false
+	r.shuttingDown = false
 	r.outlived = false
 	r.cause &^= snoozed
 	if r.expired = false; s != Available {

@@ -99,7 +99,7 @@ type Batch struct {
 type OpenAttempt struct {
 	Worker        Worker
 	StartedMillis int64 // since 1970
-	Accounted     bool  // as in run
+	ShuttingDown  bool  // as in run
 }
 
 // HasAttempts reports whether the batch has fields that only the packed format can store.

@@ -128,7 +128,7 @@ func (p *Partition) batch(r *run) Batch {
 			b.Stop = r.stop
 		}
 		if p.cfg.RecordsAttempts && (r.lockStored || r.owner.in.ID != "") {
-			b.Attempt = OpenAttempt{Worker: r.owner.worker, StartedMillis: r.started, Accounted: r.accounted}
+			b.Attempt = OpenAttempt{Worker: r.owner.worker, StartedMillis: r.started, ShuttingDown: r.shuttingDown}
 		}
 	}
 	return b

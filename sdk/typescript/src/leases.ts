@@ -10,6 +10,8 @@ const SHORTEST_VISIBILITY_MS = 1000;
 const FAILOVER_MS = 10_000;
 /** An extension also finds out whether the job is cancelled, so a long time-out must not make it rare. */
 const EXTEND_WITHIN_MS = 10_000;
+/** Most handlers return within this time after a shutdown has begun, and need no extension that reports it. */
+const ANNOUNCE_AFTER_MS = 200;
 /** A take waits for its acks. So it carries only those whose partition has answered within this time. */
 const FRESH_MS = 2000;
 /** A node that is cut off from the others would hold an answer for longer than a shutdown waits. Each attempt gets more time. */
@@ -58,7 +60,13 @@ export class Lease {
     return this.#shutdown.signal;
   }
 
+  /** Each extension now reports the shutdown, so that a kill does not count as a crash. */
+  get reportsShutdown(): boolean {
+    return this.outcomes && this.#shutdown?.signal.aborted === true;
+  }
+
   announceShutdown(reason: FanfoldError): void {
+    if (this.outcomes && !this.ended) this.extendAt = Math.min(this.extendAt, performance.now() + ANNOUNCE_AFTER_MS);
     this.#shutdown ??= new AbortController();
     this.#shutdown.abort(reason);
   }
@@ -183,11 +191,13 @@ export class Leases {
     const sentAt = performance.now();
     const { attempts, taken, start } = leases[0]!;
     const started = start === "reporting" ? true : undefined;
+    const shuttingDown = !started && leases.every((lease) => lease.reportsShutdown) ? true : undefined;
     for (const lease of leases) {
       lease.attempts++;
       lease.extendAt = sentAt + Math.min(lease.intervalMs / 2, 1000);
     }
-    const errors = await this.#post("extend", leases, { visibility: duration("visibility", taken.visibility_ms), started }, { skip: attempts });
+    const fields = { visibility: duration("visibility", taken.visibility_ms), started, shutting_down: shuttingDown };
+    const errors = await this.#post("extend", leases, fields, { skip: attempts });
     for (const [i, lease] of leases.entries()) {
       const error = errors[i];
       if (!error) {
@@ -195,7 +205,8 @@ export class Leases {
         lease.confirmedAt = Math.max(lease.confirmedAt, sentAt);
         if (started) lease.start = "confirmed";
         // The success of an earlier extension must not delay the repetition of a report.
-        if (lease.start !== "reporting") lease.extendAt = lease.confirmedAt + lease.intervalMs;
+        const unannounced = lease.reportsShutdown && !shuttingDown;
+        if (lease.start !== "reporting" && !unannounced) lease.extendAt = lease.confirmedAt + lease.intervalMs;
       } else if (!error.temporary) {
         const code = ["cancelled", "ran_too_long"].includes(error.code) ? error.code : "lease_ended";
         lease.extendAt = Infinity;
@@ -240,7 +251,7 @@ export class Leases {
     }
     this.flush();
     // A partition without a leader must not hold up the extensions of the others.
-    const requests = requestsOf(due, ({ taken, start }) => `${taken.partition} ${taken.visibility_ms} ${start}`);
+    const requests = requestsOf(due, ({ taken, start, reportsShutdown }) => `${taken.partition} ${taken.visibility_ms} ${start} ${reportsShutdown}`);
     for (const leases of requests) void this.extend(leases);
   }
 

@@ -187,3 +187,19 @@ func TestWaitForIsolationIsNoRunningTime(t *testing.T) {
 		s.wantHistory("q:0:0", "worker_lost worker_lost timed_out*")
 	})
 }
+
+func TestKillDuringAShutdownIsAnInterruption(t *testing.T) {
+	withAPI(t, 1, `{"max_deliveries":1}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		const shuttingDown = `,"shutting_down":true,"visibility":"5s"`
+		for range 3 {
+			s.settle(1, "extend", s.takeOneAs(1, "wait=20s", ""), shuttingDown, http.StatusOK)
+			s.losePower()
+		}
+		j := s.takeOneAs(1, "wait=20s", "")
+		s.settle(1, "extend", j, shuttingDown, http.StatusOK)
+		s.settle(1, "nack", j, "", http.StatusOK) // the job's own error still counts
+		s.Pass(time.Second)
+		s.wantHistory("q:0:0", "interrupted interrupted interrupted failed*")
+	})
+}

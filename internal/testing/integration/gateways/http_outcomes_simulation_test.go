@@ -128,6 +128,10 @@ func (l *outcomesLoad) try(rng *rand.Rand, j job) {
 		t.Outcome = queuewire.OutcomeWorkerLost
 		return
 	}
+	if t.Outcome == queuewire.OutcomeInterrupted && rng.IntN(2) == 0 { // it is killed during its shutdown
+		t.Certain = settle("extend", `,"shutting_down":true,"visibility":"1s"`)
+		return
+	}
 	t.Certain = l.end(t.Outcome, settle, func() bool { return l.post(rng, "jobs/"+j.Job+"/cancel?running=true", "") })
 }
 

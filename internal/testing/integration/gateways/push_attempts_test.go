@@ -1,14 +1,19 @@
 package gateways_test
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/simnet"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
+	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 )
 
 func TestHistoryKeepsTheStartOfAResponseBody(t *testing.T) {
@@ -32,28 +37,27 @@ func TestHistoryKeepsTheStartOfAResponseBody(t *testing.T) {
 	})
 }
 
-// A job of a take that was under way would stay locked for the push timeout of five minutes.
-func TestStoppingPusherLeavesNoJobLocked(t *testing.T) {
-	withPush(t, 3, `,"partitions":3`, func(r *pushRig) {
-		r.serve(accept)
-		for round := range 4 {
-			pusher := r.describe().Push.Node
-			r.asked = pusher%3 + 1
-			var publishing sync.WaitGroup
-			publishing.Go(func() {
-				for range 20 {
-					r.call(http.MethodPost, "topics/jobs/messages", "job", &struct{}{})
-				}
-			})
-			r.Pass(time.Duration(10+7*round) * time.Millisecond)
-			r.Node(pusher).Drain()
-			if locked := *r.describe().Locked; locked > 0 {
-				t.Fatalf("%d jobs are locked when node %d has drained", locked, pusher)
-			}
-			publishing.Wait()
-			r.Must(r.Node(pusher).Stop())
-			r.Mend()
-			r.drain(0)
+// A node may exit as soon as its pusher's take has returned. A job of that take would stay locked for the push timeout.
+func TestCancelledPushTakeLeavesNoJobLocked(t *testing.T) {
+	cfg := simtest.Config{Seed: 1, Nodes: 3, HTTP: true, Network: simnet.Config{MinDelay: 5 * time.Millisecond, MaxDelay: 5 * time.Millisecond}}
+	simrig.Run(t, cfg, func(r *simrig.Rig) {
+		r.Call(http.MethodPut, "queues/jobs", `{"partitions":1}`)
+		r.Call(http.MethodPost, "topics/jobs/messages", "first")
+		r.WantJobs("jobs", "first:1 ") // the queue's state is loaded now
+		r.Call(http.MethodPost, "topics/jobs/messages", "second")
+		pusher := r.Node(r.LeaderOf("jobs").ID%3 + 1)
+		ctx, cancel := context.WithCancel(r.T.Context())
+		defer cancel()
+		cancelOnTheWay := func(context.Context) (func(), error) {
+			time.AfterFunc(7*time.Millisecond, cancel)
+			return func() {}, nil
 		}
+		take := queueapi.Take{Max: 1, Visibility: time.Hour, Insist: true, Turn: cancelOnTheWay}
+		if jobs, err := pusher.Queues().Take(ctx, queueapi.Itself("push"), queueapi.Queue{Topic: "jobs", Group: "jobs"}, take); err == nil {
+			r.T.Fatalf("the cancelled take gets %v", jobs)
+		}
+		pusher.Kill(crashfs.DropAll, false)
+		r.Mend()
+		r.WantJobs("jobs", "second:1 ")
 	})
 }

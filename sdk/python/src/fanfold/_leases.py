@@ -29,6 +29,8 @@ FRESH = 2.0
 FIRST_ANSWER = 3.0
 # Each reason needs a request of its own, and each open request a connection.
 MAX_OPEN_FAILURES = 8
+# Most handlers return within this time after a shutdown has begun, and need no extension that reports it.
+ANNOUNCE_AFTER = 0.2
 
 
 class Verdict(NamedTuple):
@@ -193,6 +195,14 @@ class Leases:
         for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility, lease.start)):
             spawn(self.extend(leases))
 
+    def announce_shutdown(self) -> None:
+        """Extends all jobs soon. Each extension now reports the shutdown, so that a kill does not count as a crash."""
+        self.shutdown.set()
+        soon = monotonic() + ANNOUNCE_AFTER
+        for lease in self.held:
+            if lease.outcomes and not lease.stop_reason:
+                lease.extend_at = min(lease.extend_at, soon)
+
     def report_start(self, lease: Lease) -> None:
         """Reports that a job which runs alone is about to start. It is repeated until `lease.start` is confirmed."""
         lease.start = "reporting"
@@ -207,7 +217,10 @@ class Leases:
             lease.attempts += 1
             lease.extend_at = sent_at + min(lease.interval / 2, 1)
         visibility = duration("visibility", leases[0].visibility)
-        errors = await self._post(leases, "extend", skip, visibility=visibility, started=started)
+        shutting_down = (self.shutdown.is_set() and not started and all(lease.outcomes for lease in leases)) or None
+        errors = await self._post(
+            leases, "extend", skip, visibility=visibility, started=started, shutting_down=shutting_down
+        )
         for lease, error in zip(leases, errors, strict=True):
             if not error:
                 lease.attempts = 0
@@ -215,7 +228,8 @@ class Leases:
                 if started:
                     lease.start = "confirmed"
                 # The success of an earlier extension must not delay the repetition of a report.
-                if lease.start != "reporting":
+                unannounced = self.shutdown.is_set() and lease.outcomes and not shutting_down
+                if lease.start != "reporting" and not unannounced:
                     lease.extend_at = lease.confirmed_at + lease.interval
             elif not error.temporary:
                 code = error.code if error.code in ("cancelled", "ran_too_long") else "lease_ended"

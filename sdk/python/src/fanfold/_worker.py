@@ -106,7 +106,7 @@ class Worker:
         reason = FanfoldError("shutdown", "the worker shuts down, and its grace is over")
         try:
             await self._tick_until(self._must_stop, math.inf)
-            self._leases.shutdown.set()
+            self._leases.announce_shutdown()
             if not self.failure:
                 log.warning("the worker of %s shuts down; running jobs: %d", self._topic, len(self._runs))
             await self._tick_until(lambda: self._all_stopped() or not self._grace, self._grace)

@@ -36,7 +36,10 @@ func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 
 // redeliveries returns the value of queuewire.TagRedeliveries.
 func (f *shareFetchCall) redeliveries() (value []byte) {
-	for i := 0; i < len(f.items) && f.isolates; i++ {
+	if !f.isolates && !f.reportsStarts { // it is not one of Fanfold's libraries
+		return nil
+	}
+	for i := range f.items {
 		it := &f.items[i]
 		for _, d := range it.taken.Deliveries {
 			if d.Uncounted == 0 && !d.Alone {

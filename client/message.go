@@ -185,7 +185,7 @@ func (m *Message) Deliveries() int {
 
 // Attempt returns the number of this attempt, from 1, as the queue's delivery limit counts it. Unlike
 // [Message.Deliveries], it leaves out deliveries that a shutdown has interrupted, or whose worker was lost
-// through no fault of the message. With a [Receiver], Apache Kafka or Fanfold 0.5, the two are equal.
+// through no fault of the message. With Apache Kafka or Fanfold 0.5, the two are equal.
 func (m *Message) Attempt() int {
 	if m.in == nil {
 		return 0

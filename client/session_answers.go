@@ -176,11 +176,9 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 		}
 		s.answered(t, c, err)
 	}
-	if s.member.isolator != nil {
-		redeliveries := queuewire.Redeliveries(&resp.UnknownTags)
-		for _, d := range all {
-			d.noteRedeliveries(redeliveries)
-		}
+	redeliveries := queuewire.Redeliveries(&resp.UnknownTags)
+	for _, d := range all {
+		d.noteRedeliveries(redeliveries)
 	}
 	s.member.deliver(c.room, all)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/pattern"
 )
 
@@ -114,8 +115,11 @@ func (t *term) match(ctx context.Context, r *kgo.Record, reason string) bool {
 	in := func(place string, b []byte) bool {
 		return (t.place == "" || t.place == place) && len(b) > 0 && ctx.Err() == nil && t.textIn(ctx, b)
 	}
-	return in("key", r.Key) || in("value", r.Value) || in("error", []byte(reason)) ||
-		slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return in("header", []byte(h.Key)) || in("header", h.Value) })
+	inHeader := func(h kgo.RecordHeader) bool {
+		// The base64 of a history would match short texts by chance.
+		return h.Key != queuewire.DeadHistory && (in("header", []byte(h.Key)) || in("header", h.Value))
+	}
+	return in("key", r.Key) || in("value", r.Value) || in("error", []byte(reason)) || slices.ContainsFunc(r.Headers, inHeader)
 }
 
 // maxEscapes is how often a text may have been written as JSON. SNS puts JSON into a string of JSON.

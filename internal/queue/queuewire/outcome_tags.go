@@ -65,7 +65,7 @@ type Redelivery struct {
 	Alone bool
 }
 
-// TagRedeliveries is a tag of the response to a ShareFetch that Isolates has marked. Its value is a sequence of
+// TagRedeliveries is a tag of the response to a ShareFetch that Isolates or ReportsStarts has marked. Its value is a sequence of
 // Redelivery, each with its fields in their order, big-endian.
 const TagRedeliveries = 10001
 

@@ -43,6 +43,7 @@ var libraryRows = []row{
 	{"Retry (edit) (newer)", toEditJob, deadJob, steps{library("Edit", "@:0:1"), dead(0), stored("@", "corrected")}},
 	{"Redrive (newer)", toRedrive, deadJob, steps{library("Redrive", "Jobs:1 .*Complete:true"), ready("@", 1), dead(0)}},
 	{"Snooze (newer)", toWork, queueWithJob, steps{library("Snooze"), queueHas(`"snoozed":1`)}},
+	{"Interrupt, Fail, Attempt (unreleased)", toWork, queueWithJob, steps{library("Interrupt", "attempt 1"), library("Fail", "attempt 1")}},
 	{"CancelRunning (newer)", toChangeJob, all(queueWithJob, take), steps{library("CancelRunning", "State:finished")}},
 
 	{"(role producer)", "--producer @", queue, steps{balanced(library("Publish")), ready("@", 3)}},

@@ -38,6 +38,8 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 		case queuewire.TagInterrupted:
 			a.Options.ShuttingDown = slices.Contains(a.Types, share.Renew)
 			a.Options.Interrupted = !a.Options.ShuttingDown
+		case queuewire.TagAlone:
+			a.Options.Alone = true
 		case queuewire.TagError:
 			a.Options.Error, _, _ = queuewire.CutError(value) // the schema has checked this already
 		case queuewire.TagRan:

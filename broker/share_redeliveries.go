@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -42,11 +43,12 @@ func (f *shareFetchCall) redeliveries() (value []byte) {
 	for i := range f.items {
 		it := &f.items[i]
 		for _, d := range it.taken.Deliveries {
-			if d.Uncounted == 0 && !d.Alone {
+			if d.Uncounted == 0 && d.Losses == 0 {
 				continue
 			}
 			r := queuewire.Redelivery{
-				Topic: it.sharePartitionKey.topic, Partition: it.number, First: d.First, Last: d.Last, Uncounted: d.Uncounted, Alone: d.Alone,
+				Topic: it.sharePartitionKey.topic, Partition: it.number, First: d.First, Last: d.Last,
+				Uncounted: d.Uncounted, IsolationWait: share.IsolationWait(d.Losses),
 			}
 			value = r.Append(value)
 		}

@@ -82,16 +82,17 @@ func (cfg *Config) security() (opts []kgo.Opt, err error) {
 // Client publishes messages and takes them from queues. It is safe for concurrent use. Make
 // one for a program, and close it at the end.
 type Client struct {
-	cfg      Config
-	log      *slog.Logger
-	tracer   *tracer
-	producer *kgo.Client
-	groups   *groupcall.Sender // over producer
-	nodes    *silence.Watch    // of all its connections
-	isolator *isolator         // shared by the clients of the process
-	dials    dialErrors
-	free     stack // of messages to use next
-	used     stack // of messages that are stored; it becomes free when that one is empty
+	cfg           Config
+	log           *slog.Logger
+	tracer        *tracer
+	producer      *kgo.Client
+	groups        *groupcall.Sender // over producer
+	nodes         *silence.Watch    // of all its connections
+	isolator      *isolator         // shared by the clients of the process
+	subscriptions atomic.Int32      // calls of Subscribe and SubscribeBatch that have not returned
+	dials         dialErrors
+	free          stack // of messages to use next
+	used          stack // of messages that are stored; it becomes free when that one is empty
 
 	security    []kgo.Opt
 	room        room
@@ -177,6 +178,9 @@ func (c *Client) Kafka() *kgo.Client { return c.producer }
 func (c *Client) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 	defer cancel()
+	if n := c.subscriptions.Load(); n > 0 {
+		c.log.Warn("the client is closed while it has subscriptions; end their contexts and wait for them first, or their jobs count as lost", "subscriptions", n)
+	}
 	var err error
 	if n := c.givenUp.Load(); n == 0 || max(c.room.records.Load(), c.producer.BufferedProduceRecords()) > n {
 		err = c.producer.Flush(ctx)

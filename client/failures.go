@@ -76,7 +76,11 @@ func stackOf(err error) string {
 	if _, formats := any(err).(fmt.Formatter); !formats {
 		return ""
 	}
-	return trimStack(strings.TrimPrefix(fmt.Sprintf("%+v", err), err.Error()))
+	stack := strings.TrimPrefix(fmt.Sprintf("%+v", err), fmt.Sprint(err)) // Error panics if err wraps a nil pointer
+	if !strings.Contains(stack, "\n\t") {                                 // a wrapper that only adds a message has no frames
+		return ""
+	}
+	return trimStack(stack)
 }
 
 // ownFrames begins the names of this package's functions in a stack trace.

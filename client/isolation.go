@@ -15,7 +15,8 @@ import (
 
 // A message that crashes the process also ends the attempts of all messages beside it. The broker forgives such a
 // loss, and after two in a row it marks the message as a suspect. Only the crash of a suspect that runs alone counts,
-// so all subscriptions of the process pause for it.
+// so all subscriptions of the process pause for it. The broker limits that pause, because a handler may hang. When
+// the time is over, the suspect starts beside the remaining handlers, and a crash is forgiven again.
 //
 // The isolator polls instead of being notified, so that an ordinary message pays only for reading one counter.
 
@@ -147,8 +148,8 @@ func (d *delivery) noteRedeliveries(all []queuewire.Redelivery) {
 		for i := range d.states {
 			if m := &d.states[i]; m.at >= r.First && m.at <= r.Last {
 				m.uncounted = r.Uncounted
-				m.alone = r.Alone
-				d.hasSuspect = d.hasSuspect || r.Alone
+				m.alone = r.IsolationWait > 0
+				d.isolationWait = max(d.isolationWait, r.IsolationWait)
 			}
 		}
 	}
@@ -174,52 +175,67 @@ func (m *member) startIsolation(suspect *Message) bool {
 	m.isolator.suspects.Add(1)
 	m.pool.wg.Go(func() {
 		defer m.isolator.resume()
-		m.runAlone(suspect)
+		if !m.runAlone(suspect) {
+			suspect.decide(verdict{kind: release, delay: notStarted})
+		}
 	})
 	return true
 }
 
-// runAlone runs a suspect as the only message of the process, or gives it back.
-func (m *member) runAlone(suspect *Message) {
-	defer suspect.decide(verdict{kind: release, delay: notStarted}) // this does nothing if it has run
+// runAlone runs a suspect, if possible as the only message of the process. It returns false if it has not done so.
+func (m *member) runAlone(suspect *Message) bool {
 	m.log.Warn("the worker pauses to run a job alone, because the job's last two workers were lost",
 		"group", m.group, "job", suspect.Name())
 	i := m.isolator
 	for _, other := range i.members() {
 		giveBack(other.ready.drain(), notStarted)
 	}
+	waiting, stopWaiting := context.WithTimeout(m.active, suspect.in.source.(*delivery).isolationWait)
+	defer stopWaiting()
 	select {
 	case i.turn <- struct{}{}:
 		defer func() { <-i.turn }()
-	case <-m.active.Done():
-		return
+	case <-waiting.Done(): // another suspect runs alone, so this one is left to other workers
+		return false
 	}
-	if !i.awaitHandlers(m.active, suspect.in) {
-		return
+	alone := i.awaitHandlers(waiting, suspect.in)
+	if alone {
+		i.awaitAcks(m.active)
+	} else if !m.pool.reserve() {
+		return false
 	}
-	i.awaitAcks(m.active)
-	if m.confirmStart(suspect) != nil {
-		return
+	if m.confirmStart(suspect.in, alone) != nil {
+		if !alone {
+			m.pool.unreserve()
+		}
+		return false
 	}
-	m.handleAlone(suspect)
-	i.awaitAcks(m.active) // otherwise a crash by the next message would count against this one
+	m.handleSuspect(suspect, alone)
+	if alone {
+		i.awaitAcks(m.active) // otherwise a crash by the next message would count against this one
+	}
+	return true
 }
 
-// confirmStart tells the broker that a suspect starts alone. From then on, the loss of this worker counts.
-func (m *member) confirmStart(suspect *Message) error {
+// confirmStart tells the broker that a suspect starts. If it is alone, the loss of this worker counts from then on.
+func (m *member) confirmStart(suspect *incoming, alone bool) error {
 	ctx, cancel := context.WithTimeout(m.active, confirmWithin)
 	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return suspect.Extend(ctx, 0)
+	return suspect.source.(*delivery).send(ctx, &extension{message: suspect, alone: alone, done: make(chan error, 1)})
 }
 
-// handleAlone returns when the handler of a suspect has returned, or ignores its stop.
-func (m *member) handleAlone(suspect *Message) {
+// handleSuspect calls the handler. For a suspect that is alone, it returns when the handler has returned, or ignores
+// its stop. For any other it returns as soon as the next suspect would see that handler.
+func (m *member) handleSuspect(suspect *Message, alone bool) {
 	returned := make(chan struct{})
 	m.pool.wg.Go(func() {
 		defer close(returned)
+		if !alone {
+			defer m.pool.unreserve()
+		}
 		w := new(worker)
 		defer w.close()
 		m.pool.work(w, suspect)
@@ -232,7 +248,11 @@ func (m *member) handleAlone(suspect *Message) {
 			return
 		case <-poll.C:
 		}
-		if suspect.in.inHandler() && !m.isolator.handlersRun() {
+		switch {
+		case !suspect.in.inHandler():
+		case !alone:
+			return
+		case !m.isolator.handlersRun():
 			suspect.in.giveUp(verdict{kind: release, reason: ignoredStopText})
 			return
 		}

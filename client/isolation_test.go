@@ -138,7 +138,7 @@ func TestSuspectRunsAloneInItsProcess(t *testing.T) {
 	})
 }
 
-// The wait is longer than the lock and the maximum running time. It ends with a shutdown, and then because the
+// The wait is longer than the maximum running time. It ends with a shutdown, and then because the
 // other handler ignores its timeout.
 func TestSuspectWaitsForOtherHandlers(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
@@ -152,7 +152,7 @@ func TestSuspectWaitsForOtherHandlers(t *testing.T) {
 				start()
 				<-hangs
 				return nil
-			}, client.Options{Timeout: time.Minute})
+			}, client.Options{Timeout: 9 * time.Second})
 		})()
 		defer close(hangs)
 		<-started
@@ -165,7 +165,7 @@ func TestSuspectWaitsForOtherHandlers(t *testing.T) {
 			}, client.Options{})
 		}
 		stop := work(t, subscribe)
-		wait.For(t.Context(), 20*time.Second)
+		wait.For(t.Context(), 8*time.Second)
 		stop()
 		if got := outcomesOf(t, c, name); ran.Load() || got != "(worker_lost) (worker_lost)" {
 			t.Errorf("ran: %v; the history is %s", ran.Load(), got)
@@ -191,6 +191,48 @@ func TestLostReceiverCounts(t *testing.T) {
 		defer cancel()
 		_ = jobs.Close(ctx) // no broker answers
 		if got := outcomesOf(t, c, name); got != "worker_lost" {
+			t.Errorf("the history is %s", got)
+		}
+	})
+}
+
+// The other handler hangs, so the suspect can never run alone. It must neither wait for ever, nor stop the process.
+func TestSuspectStartsBesideAHandlerThatHangs(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster, c := startCluster(t, "others", 1)
+		name := publishSuspect(t, cluster, c)
+		publish(t, c, "others", "hangs")
+		seen := newTally()
+		hangs := make(chan struct{})
+		defer work(t, func(ctx context.Context) error {
+			return c.Subscribe(ctx, "others", func(_ context.Context, m *client.Message) error {
+				seen.add(m)
+				if string(m.Value) == "hangs" {
+					<-hangs
+				}
+				return nil
+			}, client.Options{Concurrency: 2})
+		})()
+		defer close(hangs)
+		seen.await(t, 1)
+
+		second, crash := crashableClient(t, cluster)
+		second.ShareProcess(c)
+		began := time.Now()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		must(t, second.Subscribe(ctx, "jobs", func(context.Context, *client.Message) error {
+			defer stop()
+			if waited := time.Since(began); waited < 10*time.Second || waited > 15*time.Second {
+				t.Errorf("the suspect has waited for %v", waited)
+			}
+			publish(t, c, "others", "next")
+			seen.await(t, 2)
+			crash()
+			wait.For(t.Context(), time.Second)
+			return nil
+		}, client.Options{}))
+		if got := outcomesOf(t, c, name); got != "(worker_lost) (worker_lost) (worker_lost)" {
 			t.Errorf("the history is %s", got)
 		}
 	})

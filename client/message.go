@@ -111,6 +111,7 @@ const (
 // verdict is what a worker says about a message.
 type verdict struct {
 	kind    kind
+	alone   bool                // of renew: the message starts as the only one of the process
 	delay   time.Duration       // of release and snooze; 0: as the group has it; atOnce, notStarted, interrupted: none
 	reason  string              // of release and reject
 	failure *queuewire.JobError // of release and reject, for the history; nil: the reason says everything

@@ -50,7 +50,7 @@ type delivery struct {
 	listed   atomic.Uint32 // 1: it is among the partition's dirty ones
 	begun    atomic.Int32  // so many messages were taken, from the first on; more than there are: all
 
-	hasSuspect bool // one of the messages must run alone
+	isolationWait time.Duration // how long a suspect among the messages waits to run alone; 0: there is none
 
 	// These are guarded by the mutex of the buffer.
 	claimed bool  // a worker takes its messages
@@ -80,6 +80,7 @@ type answer struct {
 
 // extension is a call of Message.Extend.
 type extension struct {
+	alone   bool // see verdict
 	message *incoming
 	lock    time.Duration
 	done    chan error // has room for the result
@@ -190,7 +191,11 @@ func (d *delivery) report(*incoming) {
 }
 
 func (d *delivery) extend(ctx context.Context, m *incoming, lock time.Duration) error {
-	e := &extension{message: m, lock: lock, done: make(chan error, 1)}
+	return d.send(ctx, &extension{message: m, lock: lock, done: make(chan error, 1)})
+}
+
+// send returns the result of an extension.
+func (d *delivery) send(ctx context.Context, e *extension) error {
 	p := d.part
 	p.mu.Lock()
 	p.mu.extends = append(p.mu.extends, e)
@@ -402,7 +407,7 @@ func (e *extension) answer(out []answer) []answer {
 	i := sort.Search(len(d.states), func(i int) bool { return d.offset(i) >= m.at })
 	ran := max(d.ran(m, time.Now()), time.Millisecond) // whoever extends it has begun
 	return append(out, answer{
-		verdict: verdict{kind: renew}, first: m.at, last: m.at, from: d, lo: i, hi: i + 1, lock: e.lock, extension: e, ran: ran, until: d.lockEnd(m),
+		verdict: verdict{kind: renew, alone: e.alone}, first: m.at, last: m.at, from: d, lo: i, hi: i + 1, lock: e.lock, extension: e, ran: ran, until: d.lockEnd(m),
 	})
 }
 

@@ -80,3 +80,22 @@ func (p *pool) rest(w *worker) {
 	p.mu.running--
 	p.mu.resting = append(p.mu.resting, w)
 }
+
+// reserve takes the place of one worker for a handler that runs outside the pool. It returns false if none is free.
+func (p *pool) reserve() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.running >= p.limit {
+		return false
+	}
+	p.mu.running++
+	return true
+}
+
+// unreserve undoes reserve.
+func (p *pool) unreserve() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.running--
+	p.start()
+}

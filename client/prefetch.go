@@ -168,7 +168,7 @@ func (m *member) deliver(asked int, all []*delivery) {
 		for _, m := range d.part.handledBefore(d) {
 			m.decide(verdict{kind: accept})
 		}
-		if d.hasSuspect {
+		if d.isolationWait > 0 {
 			m.isolateSuspects(d)
 		}
 	}

@@ -169,6 +169,9 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 	if a.kind == renew && a.from.part.member.shutsDown() {
 		queuewire.Interrupted(tags)
 	}
+	if a.alone {
+		queuewire.Alone(tags)
+	}
 	if a.lock > 0 {
 		queuewire.Lock(tags, a.lock)
 	}

@@ -2,7 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os/exec"
+	"syscall"
 	"time"
 )
 
@@ -18,10 +21,46 @@ type shutdownKey struct{}
 // ShuttingDown returns a channel that is closed when the subscription of a handler begins to shut down. The handler's
 // context is still valid then, so a long job can save its progress and return [Snooze].
 //
-// ctx is the handler's context, or one derived from it. For any other context the channel is nil, which never is ready.
+// ctx is the handler's context, or one derived from it. For any other context, such as that of Subscribe, the channel
+// is ctx.Done().
 func ShuttingDown(ctx context.Context) <-chan struct{} {
-	begun, _ := ctx.Value(shutdownKey{}).(<-chan struct{})
-	return begun
+	if begun, ok := ctx.Value(shutdownKey{}).(<-chan struct{}); ok {
+		return begun
+	}
+	return ctx.Done()
+}
+
+// signalsApart is how much sooner than the worker a child process may react to a signal that both have got.
+const signalsApart = 250 * time.Millisecond
+
+// endedByShutdown reports whether a shutdown has caused the error of a handler. ctx is the handler's context.
+func endedByShutdown(ctx context.Context, err error) bool {
+	if errors.Is(context.Cause(ctx), ErrShutdown) {
+		return true
+	}
+	if !errors.Is(err, context.Canceled) && !isStoppedChild(err) {
+		return false
+	}
+	select {
+	case <-ShuttingDown(ctx):
+		return true
+	case <-time.After(signalsApart):
+		return false
+	}
+}
+
+// isStoppedChild reports whether SIGTERM or SIGINT has ended a child process. Many supervisors signal all processes
+// of a service at once. A shell reports such a signal as an exit status of 128 plus its number.
+func isStoppedChild(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok || exit == nil || exit.ProcessState == nil {
+		return false
+	}
+	signal := syscall.Signal(exit.ExitCode() - 128)
+	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		signal = status.Signal()
+	}
+	return signal == syscall.SIGTERM || signal == syscall.SIGINT
 }
 
 // handlerContext returns the parent of all handlers' contexts. It has the values of active, but outlives it.
@@ -69,9 +108,11 @@ func (m *member) awaitHandlers(running context.Context) {
 		m.pool.wg.Wait()
 	}()
 	announce := time.After(watchEvery) // most handlers return sooner, and need no renewal
-	look := time.NewTicker(closeWithin)
-	defer look.Stop()
-	for late := false; ; late = running.Err() != nil {
+	remind := time.NewTicker(closeWithin)
+	defer remind.Stop()
+	graceOver := running.Done()
+	var late <-chan time.Time
+	for {
 		select {
 		case <-returned:
 			return
@@ -79,17 +120,19 @@ func (m *member) awaitHandlers(running context.Context) {
 			for _, p := range m.partitions() {
 				p.announceShutdown(now)
 			}
-			continue
-		case <-look.C:
-		}
-		n := m.abandoned.Load()
-		if n == 0 {
-			continue
-		}
-		m.log.Warn("handlers of stopped messages have not returned; Subscribe waits for them until Options.Grace is over",
-			"queue", m.queue, "group", m.group, "messages", n)
-		if late {
-			return
+		case <-graceOver:
+			graceOver = nil
+			late = time.After(stopWithin)
+		case <-late:
+			if m.abandoned.Load() > 0 {
+				return
+			}
+			late = time.After(stopWithin)
+		case <-remind.C:
+			if n := m.abandoned.Load(); n > 0 {
+				m.log.Warn("handlers of stopped messages have not returned; Subscribe waits for them until Options.Grace is over",
+					"queue", m.queue, "group", m.group, "messages", n)
+			}
 		}
 	}
 }

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -28,6 +29,7 @@ func TestOutcomesOfAShutdown(t *testing.T) {
 		want    string
 	}{
 		{"error during the grace period", func(context.Context) error { return errFull }, "failed"},
+		{"cancellation during the grace period", func(context.Context) error { return fmt.Errorf("export: %w", context.Canceled) }, "(interrupted)"},
 		{"error", afterGrace(errFull), "(interrupted)"},
 		{"retry", afterGrace(client.RetryAfter(time.Hour, errFull)), "(interrupted)"},
 		{"snooze", afterGrace(client.Snooze(time.Hour)), "(snoozed)"},

@@ -166,6 +166,8 @@ func (c *Client) subscribe(ctx context.Context, m *member, o *Options, work func
 	m.ready.more = m.pool.more
 	m.isolator = c.isolator
 	defer m.isolator.register(m)()
+	c.subscriptions.Add(1)
+	defer c.subscriptions.Add(-1)
 	if err := m.join(ctx); err != nil {
 		if ctx.Err() != nil && !errors.As(err, new(*kgo.ErrFirstReadEOF)) {
 			return nil
@@ -252,7 +254,7 @@ func (o *Options) verdictAfter(ctx context.Context, m *Message, err error) verdi
 	case m.in.stopped() != nil: // the broker decides, and only waits for an acknowledgement
 		return verdict{kind: release, delay: o.Backoff(m.Attempt()), failure: v.failure}
 	case v.kind == snooze:
-	case errors.Is(context.Cause(ctx), ErrShutdown):
+	case endedByShutdown(ctx, err):
 		return verdict{kind: release, delay: interrupted, reason: interruptedText}
 	case v.delay == 0:
 		v.delay = o.Backoff(m.Attempt())

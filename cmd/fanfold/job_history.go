@@ -26,10 +26,12 @@ func (a *app) writeHistory(out *strings.Builder, j *admin.JobInGroup, full bool)
 		fmt.Fprintf(out, "  %s\n", note)
 	}
 
-	newestStack := -1
+	// The table has no room for a stack trace, a response body or any other long error.
+	isCut := func(a *admin.ShownAttempt) bool { return a.Stack != "" || shortError(a) != a.Error }
+	newestCut := -1
 	for i := range attempts {
-		if attempts[i].Stack != "" {
-			newestStack = i
+		if isCut(&attempts[i]) {
+			newestCut = i
 		}
 	}
 	hasMore := false
@@ -37,9 +39,9 @@ func (a *app) writeHistory(out *strings.Builder, j *admin.JobInGroup, full bool)
 		attempt := &attempts[i]
 		switch {
 		case attempt.Error == "" && attempt.Stack == "":
-		case full || i == newestStack:
+		case full || i == newestCut:
 			a.writeAttemptError(out, attempt)
-		case attempt.Stack != "" || shortError(attempt) != attempt.Error:
+		case isCut(attempt):
 			hasMore = true
 		}
 	}

@@ -60,11 +60,13 @@ type ShownJob struct {
 	Record *Record      `json:"record,omitempty"`
 	Others []JobInGroup `json:"other_groups,omitempty"`
 	Notes  []string     `json:"notes,omitempty"`
+	// MayBeDead says that the state is finished only because the dead letters could not be searched.
+	MayBeDead bool `json:"may_be_dead,omitempty"`
 }
 
 // ShownJobOf returns a job as JSON has it.
 func ShownJobOf(j *queuewire.Job) *ShownJob {
-	shown := &ShownJob{Name: j.Name, JobInGroup: inGroup(&j.JobState), Notes: j.Notes}
+	shown := &ShownJob{Name: j.Name, JobInGroup: inGroup(&j.JobState), Notes: j.Notes, MayBeDead: j.MayBeDead}
 	for i := range j.Others {
 		shown.Others = append(shown.Others, inGroup(&j.Others[i]))
 	}

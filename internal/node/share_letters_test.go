@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // groupConfigs sets configs of a group; pairs are names and values.
@@ -92,6 +94,10 @@ func TestDeadLetters(t *testing.T) {
 		"own": "h", "__dlq.errors.topic": "jobs", "__dlq.errors.partition": "0", "__dlq.errors.offset": "1", "__dlq.errors.group": "workers",
 		"__dlq.errors.delivery.count": "1", "__dlq.errors.message": "Offset rejected by client.",
 		"__dlq.errors.topic.id": b.node.Image().Topic("jobs").ID.String(), "__dlq.errors.timestamp": strconv.FormatInt(at.UnixMilli(), 10),
+	}
+	want[queuewire.DeadHistory] = headersOf(letters[0])[queuewire.DeadHistory]
+	if h, _ := queuewire.HistoryOfHeader([]byte(want[queuewire.DeadHistory])).Unpack(); len(h.Attempts) != 1 || h.Attempts[0].Outcome != queuewire.OutcomeRejected {
+		t.Errorf("the history is %+v", h)
 	}
 	if got := letters[0]; string(got.Key) != "k" || string(got.Value) != "bad" || !maps.Equal(headersOf(got), want) {
 		t.Errorf("the dead letter is %s: %s, with %v", got.Key, got.Value, headersOf(got))

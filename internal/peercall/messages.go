@@ -236,7 +236,7 @@ const (
 	TakeOnlyAgain                       // and no others
 	TakeLook                            // see lease.Take
 	TakeIsolates                        // see lease.Take
-	TakeUncounted                       // the caller can read lease.Job.Uncounted, which release 0.5 cannot
+	TakeExtras                          // the caller can read lease.Job.Uncounted and History, which release 0.5 cannot
 )
 
 // TakeRequest locks jobs for a lease.

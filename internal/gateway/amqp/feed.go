@@ -161,6 +161,10 @@ func (f *feed) anyRoom() bool {
 
 func (f *feed) settle(ch *channel, deliveries []delivery, verdict queueapi.Verdict) {
 	mayBeLeaving := verdict == queueapi.Release && f.countsInterruptions()
+	recorded := verdict
+	if verdict == queueapi.Release {
+		recorded = f.countedRequeue(ch)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	ch.free(deliveries)
@@ -171,7 +175,7 @@ func (f *feed) settle(ch *channel, deliveries []delivery, verdict queueapi.Verdi
 				f.requeue(h.by, d, now)
 			} else {
 				f.failBurst(h.by)
-				f.toSettle(d.place, verdict)
+				f.toSettle(d.place, recorded)
 			}
 			h.by.finish(now, h.tag)
 			delete(f.mu.held, d.place)

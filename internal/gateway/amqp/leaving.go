@@ -70,8 +70,22 @@ func (f *feed) requeue(w *worker, d delivery, now time.Time) {
 	case ch.c.method == frame.BasicReject && w.consumer != nil && ch.isRequeuing():
 		f.addToBurst(w, d, now)
 	default:
-		f.toSettle(d.place, queueapi.Release)
+		f.toSettle(d.place, f.countedRequeue(ch))
 	}
+}
+
+// countedRequeue returns the verdict for a message that goes back and counts as an attempt. It tells the job's history
+// whether the client has requeued it, has left, or was lost.
+func (f *feed) countedRequeue(ch *channel) queueapi.Verdict {
+	switch {
+	case !f.g.queues.RecordsAttempts():
+		return queueapi.Release
+	case ch.leaving:
+		return queueapi.WorkerLeft
+	case !ch.isRequeuing():
+		return queueapi.WorkerLost
+	}
+	return queueapi.Release
 }
 
 // isRequeuing reports whether the client itself gives messages back, and not the end of its channel.

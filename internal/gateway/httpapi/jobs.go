@@ -195,6 +195,7 @@ func (r *request) extend() error {
 		receipts
 		Visibility   *string `json:"visibility"`
 		Started      bool    `json:"started"`
+		Alone        bool    `json:"alone"`
 		ShuttingDown bool    `json:"shutting_down"`
 	}
 	if err := r.decode(&body); err != nil {
@@ -202,8 +203,10 @@ func (r *request) extend() error {
 	}
 	o := queueapi.Outcome{Verdict: queueapi.Extend, Time: r.visibility(body.Visibility)}
 	switch {
-	case body.Started && body.ShuttingDown:
-		r.fail("a worker that shuts down starts no job: leave out started, or nack the job with not_started")
+	case (body.Started || body.Alone) && body.ShuttingDown:
+		r.fail("a worker that shuts down starts no job: leave out started and alone, or nack the job with not_started")
+	case body.Alone:
+		o.Verdict = queueapi.ExtendAlone
 	case body.Started:
 		o.Verdict = queueapi.ExtendStarted
 	case body.ShuttingDown:

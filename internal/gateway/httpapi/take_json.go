@@ -80,8 +80,8 @@ func (a *takeAnswer) appendJob(b []byte, j *queueapi.Job) []byte {
 	if a.isLast(j) {
 		b = append(b, `,"last_attempt":true`...)
 	}
-	if j.Alone {
-		b = append(b, `,"run_alone":true`...)
+	if wait := j.IsolationWait(); wait > 0 {
+		b = appendNumber(b, `,"run_alone":true,"isolation_wait_ms":`, wait.Milliseconds())
 	}
 	b = appendNumber(b, `,"visibility_ms":`, a.visibility.Milliseconds())
 	b = appendText(b, `,"topic":`, a.topic)

@@ -32,7 +32,7 @@ const (
 type Answer struct {
 	Status int
 	Header http.Header
-	// BodyStart is the start of the body. With WholeAnswer it is empty for a success.
+	// BodyStart is the start of the body.
 	BodyStart string
 }
 
@@ -90,18 +90,25 @@ func (c *Client) Post(ctx context.Context, endpoint string, header http.Header, 
 		return Answer{}, fmt.Errorf("no answer: %.200s", err.Error())
 	}
 	defer resp.Body.Close()
-	if c.WholeAnswer && resp.StatusCode/100 == 2 && resp.ContentLength != 0 {
-		return Answer{Status: resp.StatusCode, Header: resp.Header}, discardAll(resp.Body, timeout)
-	}
-	a := Answer{Status: resp.StatusCode, Header: resp.Header}
-	if resp.ContentLength != 0 && resp.StatusCode != http.StatusSwitchingProtocols {
+	var start bodyStart
+	response := io.TeeReader(resp.Body, &start)
+	switch {
+	case resp.ContentLength == 0, resp.StatusCode == http.StatusSwitchingProtocols:
+	case c.WholeAnswer && resp.StatusCode/100 == 2:
+		err = discardAll(response, timeout)
+	default:
 		defer time.AfterFunc(bodyTimeout, cancel).Stop()
-		// The status alone counts, so errors of reading the body are ignored.
-		start, _ := io.ReadAll(io.LimitReader(resp.Body, bodyStartBytes))
-		a.BodyStart = string(start)
-		_, _ = io.CopyN(io.Discard, resp.Body, mostBodyBytes)
+		_, _ = io.CopyN(io.Discard, response, mostBodyBytes) // the status alone counts
 	}
-	return a, nil
+	return Answer{Status: resp.StatusCode, Header: resp.Header, BodyStart: string(start)}, err
+}
+
+// bodyStart is a writer that keeps the first bodyStartBytes.
+type bodyStart []byte
+
+func (s *bodyStart) Write(b []byte) (int, error) {
+	*s = append(*s, b[:min(len(b), bodyStartBytes-len(*s))]...)
+	return len(b), nil
 }
 
 func discardAll(body io.Reader, timeout time.Duration) error {

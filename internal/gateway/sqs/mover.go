@@ -259,5 +259,17 @@ func (m *mover) copyTo(ctx context.Context, name string, taken []queueapi.Job) (
 			copies[i].Headers = append(copies[i].Headers, newIDHeader())
 		}
 	}
-	return m.queues.PublishTo(ctx, m.caller, to.Entry, copies)
+	results, err := m.queues.PublishTo(ctx, m.caller, to.Entry, copies)
+	return results, cmp.Or(err, m.restoreHistories(ctx, to, taken, results))
+}
+
+// restoreHistories gives the copies of dead letters the histories that these have carried.
+func (m *mover) restoreHistories(ctx context.Context, to *Queue, taken []queueapi.Job, copies []queueapi.Published) error {
+	histories := jobs.Histories{}
+	for i, c := range copies {
+		if c.Err == nil {
+			histories.Add(c.Partition, c.Offset, taken[i].History)
+		}
+	}
+	return histories.Restore(ctx, m.queues.Cluster(ctx, m.caller), to.Queue)
 }

@@ -108,7 +108,7 @@ func (d *redriving) publishCopies(ctx context.Context, log *Log, lost []Letter) 
 	}
 	var finished []Span
 	written := map[int32][]Span{}
-	past := histories{}
+	past := Histories{}
 	for i, failure := range d.c.Publish(ctx, log, records) {
 		if r := records[i]; errors.Is(failure, kerr.MessageTooLarge) { // better another id than no redrive
 			r.Headers = r.Headers[:len(r.Headers)-1]
@@ -126,13 +126,13 @@ func (d *redriving) publishCopies(ctx context.Context, log *Log, lost []Letter) 
 		r := records[i]
 		finished = append(finished, copies[i].span())
 		d.lastCopy = new(nameOf(r))
-		past.add(&copies[i], nameOf(r))
+		past.addLetter(&copies[i], nameOf(r))
 		written[r.Partition] = withOffset(written[r.Partition], r.Partition, r.Offset)
 	}
 	if d.ordered {
 		err = cmp.Or(err, d.moveAhead(ctx, written))
 	}
-	err = cmp.Or(err, d.restoreHistories(ctx, past))
+	err = cmp.Or(err, past.Restore(ctx, d.c, d.queue))
 	return len(finished), gone, cmp.Or(err, ChangeSpans(ctx, d.c, d.holder, finished, queuewire.GiveUp))
 }
 

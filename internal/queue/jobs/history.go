@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // History returns the attempts of the dead job, or nil if its dead letter has none.
@@ -18,24 +19,50 @@ func (l *Letter) History() *queuewire.History {
 	return &h
 }
 
-// histories collects the histories of redriven jobs, by partition.
-type histories map[int32][]queuewire.RedrivenHistory
+// addHistoryOfOrigin lets a job that is itself a dead letter begin its history with the attempts that it carries.
+// The workers of a dead-letter queue know only this name.
+func (j *Job) addHistoryOfOrigin() {
+	if j.own() == nil {
+		return
+	}
+	l, ok := LetterOf(j.own())
+	h := l.History()
+	if !ok || h == nil {
+		return
+	}
+	j.Notes = append(j.Notes, fmt.Sprintf("It is the dead letter of job %s, and its history begins with %s of that job.",
+		l.job, units.Plural(int64(len(h.Attempts)), "attempt")))
+	if j.History != nil {
+		h.Attempts = append(h.Attempts, j.History.Attempts...)
+		h.Omitted += j.History.Omitted
+	}
+	j.History = h
+}
 
-// add notes the history of a dead letter for the job that has a name now.
-func (h histories) add(l *Letter, name queuewire.JobName) {
-	if packed := queuewire.HistoryOfHeader(l.history); packed != "" {
-		h[name.Partition] = append(h[name.Partition], queuewire.RedrivenHistory{Offset: name.Offset, History: packed})
+// Histories collects the histories of redriven jobs, by partition.
+type Histories map[int32][]queuewire.RedrivenHistory
+
+// Add notes the history for the job at an offset. It may be empty.
+func (h Histories) Add(partition int32, offset int64, packed queuewire.PackedHistory) {
+	if packed != "" {
+		h[partition] = append(h[partition], queuewire.RedrivenHistory{Offset: offset, History: packed})
 	}
 }
 
-// restoreHistories passes histories to the leaders of their jobs. Kafka's requests cannot do that.
-func (d *redriving) restoreHistories(ctx context.Context, all histories) error {
-	n, inBroker := d.c.(Node)
+// addLetter notes the history of a dead letter for the job that has a name now.
+func (h Histories) addLetter(l *Letter, name queuewire.JobName) {
+	h.Add(name.Partition, name.Offset, queuewire.HistoryOfHeader(l.history))
+}
+
+// Restore passes the histories to the leaders of their jobs. It does nothing outside a broker, because Kafka's
+// requests cannot do that.
+func (h Histories) Restore(ctx context.Context, c Cluster, q Queue) error {
+	n, inBroker := c.(Node)
 	if !inBroker {
 		return nil
 	}
-	for _, partition := range slices.Sorted(maps.Keys(all)) {
-		if err := n.RestoreHistories(ctx, d.queue, partition, all[partition]); err != nil {
+	for _, partition := range slices.Sorted(maps.Keys(h)) {
+		if err := n.RestoreHistories(ctx, q, partition, h[partition]); err != nil {
 			return fmt.Errorf("jobs were redriven, but may lack their earlier attempts: %w", err)
 		}
 	}

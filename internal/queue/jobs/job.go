@@ -96,6 +96,7 @@ func WorkerOf(s *queuewire.JobState) string {
 // Told returns the job as calls answer with it. Each form in JSON is a view of that.
 func (j *Job) Told() queuewire.Job {
 	told := queuewire.Job{Name: j.Name, JobState: j.JobState, Others: j.Others, Notes: j.Notes}
+	told.MayBeDead = j.State == queuewire.Finished && j.Unsure != nil
 	if j.Letter != nil {
 		told.DeadSince = j.Letter.Record.Timestamp.UnixMilli()
 	}

@@ -140,12 +140,12 @@ func (d *redriving) bringBack(ctx context.Context, letters []Letter) (back, gone
 			units.Plural(int64(len(present)), "job"), units.FormatMillis(redriveHold.Milliseconds()), err)
 	}
 	var returned, oldCopies []Letter
-	past := histories{}
+	past := Histories{}
 	for i, l := range present {
 		switch f := failures[i]; {
 		case f == nil:
 			returned = append(returned, l)
-			past.add(&l, l.job)
+			past.addLetter(&l, l.job)
 			if d.ordered && slices.ContainsFunc(l.original().Headers, marksCopy) {
 				oldCopies = append(oldCopies, l)
 			}
@@ -158,7 +158,7 @@ func (d *redriving) bringBack(ctx context.Context, letters []Letter) (back, gone
 		}
 	}
 	err = cmp.Or(err, ChangeSpans(ctx, d.c, d.queue, jobSpans(oldCopies), queuewire.MoveAhead))
-	err = cmp.Or(err, d.restoreHistories(ctx, past))
+	err = cmp.Or(err, past.Restore(ctx, d.c, d.queue))
 	back, gone, copyErr := d.publishCopies(ctx, log, lost)
 	if err := ChangeSpans(ctx, d.c, d.holder, letterSpans(returned), queuewire.GiveUp); err != nil {
 		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their dead letters are finished with; run this again before: %w",

@@ -98,6 +98,7 @@ func lookUp(ctx context.Context, n Node, name queuewire.JobName, group, from str
 	if j.Letter != nil {
 		j.History = j.Letter.History()
 	}
+	j.addHistoryOfOrigin()
 	switch {
 	case j.State != queuewire.Finished:
 	case missing != nil:

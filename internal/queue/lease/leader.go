@@ -106,7 +106,7 @@ func (l *Leases) takeOrRefer(ctx context.Context, p *sharehub.Partition, req pee
 	if req.Flags&peercall.TakeAgain != 0 {
 		body := peercall.Success()
 		err := p.LeaseAgain(ctx, memberOf(req.Lease), units.Millis(req.LockMillis), func(h *record.Header, r *record.Record, d share.Delivery) {
-			body = appendJob(body, h, r, d)
+			body = appendJob(body, h, r, d, false)
 		})
 		if err != nil {
 			return peercall.TakeAnswer{Result: peercall.Failure(err)}
@@ -150,16 +150,16 @@ func (l *Leases) takeHere(ctx context.Context, p *sharehub.Partition, req peerca
 	fetch.Limits.Worker = share.Worker{
 		Name: queuewire.ClipMiddle(req.Worker, queuewire.MaxWorkerBytes), Isolates: req.Flags&peercall.TakeIsolates != 0, Take: req.ID,
 	}
-	body, _, err := l.lockJobs(ctx, p, fetch, peercall.Success(), req.Flags&peercall.TakeUncounted != 0)
+	body, _, err := l.lockJobs(ctx, p, fetch, peercall.Success(), req.Flags&peercall.TakeExtras != 0)
 	if err != nil {
 		return peercall.Failure(err)
 	}
 	return body
 }
 
-// lockJobs appends jobs to head. If there are any, it returns when their locks are stored. uncounted says that the
-// caller can read Job.Uncounted.
-func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch sharehub.Fetch, head []byte, uncounted bool) (body []byte, jobs int, err error) {
+// lockJobs appends jobs to head. If there are any, it returns when their locks are stored. extras says that the
+// caller can read Job.Uncounted and Job.History.
+func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch sharehub.Fetch, head []byte, extras bool) (body []byte, jobs int, err error) {
 	member := fetch.Member
 	for {
 		taken, err := p.Lease(ctx, fetch)
@@ -172,7 +172,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 			p.Return(member, taken.Deliveries)
 			return head, 0, nil
 		}
-		a := takeAnswer{deliveries: map[int64]*share.Delivery{}, body: slices.Clip(head), uncounted: uncounted}
+		a := takeAnswer{deliveries: map[int64]*share.Delivery{}, body: slices.Clip(head), extras: extras}
 		err = a.read(&taken)
 		l.reading.Release(room)
 		taken.Release()
@@ -225,7 +225,7 @@ func (l *Leases) roomToRead(ctx context.Context, taken *sharehub.Taken) (room in
 // takeAnswer turns acquired records into the answer of a take.
 type takeAnswer struct {
 	deliveries map[int64]*share.Delivery // the acquired offsets that are not dealt with yet
-	uncounted  bool                      // see lockJobs
+	extras     bool                      // see lockJobs
 	body       []byte
 	offsets    []int64                 // of the jobs in body
 	begins     []int                   // where each of them begins in body; only kept for listByKey
@@ -239,7 +239,7 @@ var readRooms = sync.Pool{New: func() any { return new([]byte) }}
 func (a *takeAnswer) read(taken *sharehub.Taken) error {
 	for i := range taken.Deliveries {
 		d := &taken.Deliveries[i]
-		if !a.uncounted {
+		if !a.extras {
 			d.Uncounted = 0
 		}
 		for offset := d.First; offset <= d.Last; offset++ {
@@ -316,7 +316,7 @@ func (a *takeAnswer) readBatch(h *record.Header, batch []byte) {
 		}
 		before := len(a.body)
 		if before <= MaxBytes && !a.full {
-			a.body = appendJob(a.body, h, r, *delivery)
+			a.body = appendJob(a.body, h, r, *delivery, a.extras)
 		}
 		if a.full = a.full || len(a.body) > MaxBytes && len(a.offsets) > 0; a.full {
 			a.body = a.body[:before]

@@ -86,7 +86,9 @@ type Job struct {
 	Receipt    string
 	Deliveries int16 // including this one
 	Uncounted  int8  // the part of Deliveries that does not count towards the delivery limit; 0 for a Holder
-	Alone      bool  // see share.Delivery
+	Losses     int8  // see share.Delivery
+	// History is that of a dead letter, unless the job is for a Holder.
+	History    queuewire.PackedHistory
 	Partition  int32
 	Offset     int64
 	Timestamp  int64 // in milliseconds since 1970
@@ -97,6 +99,9 @@ type Job struct {
 
 // Attempt returns the number of the attempt as the delivery limit counts it, from 1.
 func (j *Job) Attempt() int { return int(j.Deliveries) - int(j.Uncounted) }
+
+// IsolationWait is share.IsolationWait for the job. It is 0 unless the job must run alone.
+func (j *Job) IsolationWait() time.Duration { return share.IsolationWait(j.Losses) }
 
 // Limits of a take.
 const (

@@ -71,7 +71,7 @@ func FuzzReceipt(f *testing.F) {
 
 func TestJobsKeepNullAndEmptyApart(t *testing.T) {
 	headers := []record.RecordHeader{{Key: []byte("h")}, {Key: []byte{}, Value: []byte{}}}
-	b := appendJob(nil, &record.Header{BaseOffset: 7, BaseTimestamp: 9}, &record.Record{OffsetDelta: 1, Value: []byte{}, Headers: headers}, share.Delivery{Deliveries: 2})
+	b := appendJob(nil, &record.Header{BaseOffset: 7, BaseTimestamp: 9}, &record.Record{OffsetDelta: 1, Value: []byte{}, Headers: headers}, share.Delivery{Deliveries: 2}, true)
 	want := []Job{{Deliveries: 2, Offset: 8, Timestamp: 9, Value: []byte{}, Headers: headers}}
 	if jobs, err := parseJobs(b); err != nil || !reflect.DeepEqual(jobs, want) {
 		t.Errorf("%+v, %v", jobs, err)
@@ -79,7 +79,7 @@ func TestJobsKeepNullAndEmptyApart(t *testing.T) {
 }
 
 func FuzzBodies(f *testing.F) {
-	f.Add(appendJob(nil, &record.Header{}, &record.Record{Key: []byte("k"), Headers: []record.RecordHeader{{}}}, share.Delivery{Deliveries: 3, Uncounted: 2, Alone: true}))
+	f.Add(appendJob(nil, &record.Header{}, &record.Record{Key: []byte("k"), Headers: []record.RecordHeader{{}}}, share.Delivery{Deliveries: 3, Uncounted: 2, Losses: 2}, true))
 	f.Add(settleBody([]int64{1, 1 << 40}, "why"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if jobs, _ := parseJobs(b); len(jobs) > len(b) {

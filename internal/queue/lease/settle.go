@@ -26,7 +26,7 @@ const (
 	Return  Verdict = 5 // the work has not begun, so the delivery does not count
 
 	Snooze Verdict = 7 // it comes again after a time, and the delivery does not count
-	// ExtendStarted is an Extend that reports the start of the work on a Holder's job, or on a job that runs alone.
+	// ExtendStarted is an Extend that reports the start of the work on a Holder's job, or on a suspect of a crash.
 	// The running time of such a job counts from the first one.
 	ExtendStarted Verdict = 8
 
@@ -42,10 +42,17 @@ const (
 
 	// ExtendInShutdown is an Extend after which the loss of the worker is an interruption. Release 0.5 does not know it.
 	ExtendInShutdown Verdict = 16
+	// ExtendAlone is an ExtendStarted of a worker that has no other job. Release 0.5 does not know it either.
+	ExtendAlone Verdict = 17
+	// These count like a Release, and differ from it only in the history. Release 0.5 does not know them.
+	WorkerLeft Verdict = 18 // in an orderly way
+	WorkerLost Verdict = 19
 )
 
 // Extends reports whether the caller keeps the job.
-func (v Verdict) Extends() bool { return v == Extend || v == ExtendStarted || v == ExtendInShutdown }
+func (v Verdict) Extends() bool {
+	return v == Extend || v == ExtendStarted || v == ExtendInShutdown || v == ExtendAlone
+}
 
 // NoDelay, as the Time of a Release, makes the job ready at once.
 const NoDelay = -time.Millisecond
@@ -82,14 +89,18 @@ func (o Outcome) acknowledgement() (share.Type, share.Options) {
 		return share.Release, share.Options{Delay: o.Time, Reason: o.Reason, Error: o.Error}
 	case Reject:
 		return share.Reject, share.Options{Reason: o.Reason, Error: o.Error}
+	case WorkerLeft:
+		return share.Release, share.Options{Interrupted: true, Counts: true}
+	case WorkerLost:
+		return share.Release, share.Options{Lost: true, Reason: share.SessionEndedText}
 	case Interrupt:
 		return share.Release, share.Options{Interrupted: true}
 	case HandBack:
 		return share.Release, share.Options{Interrupted: true, Delay: share.None, Reason: o.Reason, Error: o.Error}
 	case Extend:
 		return share.Renew, share.Options{Lock: o.Time}
-	case ExtendStarted:
-		return share.Renew, share.Options{Lock: o.Time, Ran: time.Nanosecond}
+	case ExtendStarted, ExtendAlone:
+		return share.Renew, share.Options{Lock: o.Time, Ran: time.Nanosecond, Alone: o.Verdict == ExtendAlone}
 	case Abandon:
 		return share.Renew, share.Options{Lock: o.Time, ShuttingDown: true, Interrupted: true}
 	case ExtendInShutdown:

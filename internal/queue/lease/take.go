@@ -37,7 +37,7 @@ type Take struct {
 	Mark Mark
 	// Worker names the caller in the histories of its jobs.
 	Worker string
-	// Isolates says that the caller honours Job.Alone.
+	// Isolates says that the caller honours Job.IsolationWait.
 	Isolates bool
 	// ID, if it is not zero, lets a caller that has lost the response abandon the take.
 	ID TakeID
@@ -252,7 +252,7 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 
 // flags returns the flags that all requests of the take have.
 func (t *taking) flags() peercall.TakeFlags {
-	flags := peercall.TakeUncounted
+	flags := peercall.TakeExtras
 	if t.SameKey {
 		flags |= peercall.TakeSameKey
 	}

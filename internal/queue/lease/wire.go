@@ -16,28 +16,35 @@ import (
 // The flags of a job in the answer of a take. Release 0.5 knows only the first, and so is sent no others.
 const (
 	jobAppendTime = 1 << iota
-	jobAlone
-	jobUncounted // a byte with Job.Uncounted follows
+	jobUncounted  // a byte each with Job.Uncounted and Job.Losses follows
+	jobHistory    // Job.History follows the headers
 )
 
-// appendJob appends a record to the answer of a take. It leaves out the history of a dead letter, which is not
-// a header of the job: push would forward it, and workers would copy it into new jobs.
-func appendJob(b []byte, h *record.Header, r *record.Record, d share.Delivery) []byte {
+// appendJob appends a record to the answer of a take. The history of a dead letter is not a header of the job,
+// because push would forward it, and workers would copy it into new jobs. It is sent apart, and only with histories.
+func appendJob(b []byte, h *record.Header, r *record.Record, d share.Delivery, histories bool) []byte {
+	headers := r.Headers
+	var history []byte
+	if i := slices.IndexFunc(headers, isHistory); i >= 0 {
+		if histories {
+			history = headers[i].Value
+		}
+		headers = slices.DeleteFunc(slices.Clone(headers), isHistory)
+	}
 	b = binary.AppendVarint(binary.AppendVarint(b, h.RecordOffset(r)), h.RecordTimestamp(r))
 	b = binary.BigEndian.AppendUint16(b, uint16(d.Deliveries))
-	flags := byteOf(h.TimestampType() == record.LogAppendTime)*jobAppendTime | byteOf(d.Alone)*jobAlone
-	if d.Uncounted == 0 {
+	flags := byteOf(h.TimestampType() == record.LogAppendTime)*jobAppendTime | byteOf(history != nil)*jobHistory
+	if d.Uncounted == 0 && d.Losses == 0 {
 		b = append(b, flags)
 	} else {
-		b = append(b, flags|jobUncounted, byte(d.Uncounted))
-	}
-	headers := r.Headers
-	if slices.ContainsFunc(headers, isHistory) {
-		headers = slices.DeleteFunc(slices.Clone(headers), isHistory)
+		b = append(b, flags|jobUncounted, byte(d.Uncounted), byte(d.Losses))
 	}
 	b = binary.AppendUvarint(appendBytes(appendBytes(b, r.Key), r.Value), uint64(len(headers)))
 	for _, header := range headers {
 		b = appendBytes(appendBytes(b, header.Key), header.Value)
+	}
+	if history != nil {
+		b = appendBytes(b, history)
 	}
 	return b
 }
@@ -52,15 +59,18 @@ func parseJobs(b []byte) ([]Job, error) {
 		j := Job{Offset: r.Varint(), Timestamp: r.Varint(), Deliveries: int16(r.Uint16())}
 		flags := r.Uint8()
 		j.AppendTime = flags&jobAppendTime != 0
-		j.Alone = flags&jobAlone != 0
 		if flags&jobUncounted != 0 {
 			j.Uncounted = int8(r.Uint8())
+			j.Losses = int8(r.Uint8())
 		}
 		j.Key, j.Value = readBytes(&r), readBytes(&r)
 		headers := r.Bound(r.Uvarint(), 2)
 		j.Headers = slices.Grow(j.Headers, headers)
 		for range headers {
 			j.Headers = append(j.Headers, record.RecordHeader{Key: readBytes(&r), Value: readBytes(&r)})
+		}
+		if flags&jobHistory != 0 {
+			j.History = queuewire.HistoryOfHeader(readBytes(&r))
 		}
 		jobs = append(jobs, j)
 	}

@@ -68,7 +68,7 @@ func (s *Service) fitOutcome(o Outcome) Outcome {
 		return o
 	}
 	o.Error = queuewire.JobError{}
-	if o.Verdict == ExtendInShutdown {
+	if o.Verdict == ExtendInShutdown || o.Verdict == ExtendAlone {
 		o.Verdict = Extend
 	}
 	return o

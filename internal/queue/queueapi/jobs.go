@@ -38,6 +38,9 @@ const (
 	Abandon          = lease.Abandon
 	ExtendStarted    = lease.ExtendStarted
 	ExtendInShutdown = lease.ExtendInShutdown
+	ExtendAlone      = lease.ExtendAlone
+	WorkerLeft       = lease.WorkerLeft
+	WorkerLost       = lease.WorkerLost
 	NoDelay          = lease.NoDelay
 )
 

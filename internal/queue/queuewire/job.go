@@ -141,6 +141,8 @@ type Job struct {
 	Record *JobRecord `json:"record,omitempty"` // nil: it is deleted, or the user may not read it
 	Others []JobState `json:"others,omitempty"` // the other groups of its topic; a search leaves them out
 	Notes  []string   `json:"notes,omitempty"`  // what could not be found out
+	// MayBeDead says that the state is Finished only because the dead letters could not be searched. A note has the cause.
+	MayBeDead bool `json:"may_be_dead,omitempty"`
 	// DeadSince is the timestamp of its dead letter, in milliseconds since 1970.
 	DeadSince int64 `json:"dead_since,omitempty"`
 }

@@ -2,6 +2,7 @@ package queuewire
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,7 +17,11 @@ import (
 const (
 	TagInterrupted = 10006 // int8, 0: the worker shuts down
 	TagError       = 10007 // three strings: the type, the message and the stack trace of an error
+	TagAlone       = 10008 // int8, 0: the worker starts the renewed record, and has no other job
 )
+
+// Alone says that the worker has no other job than the one that an acknowledgement renews.
+func Alone(batch *kmsg.Tags) { batch.Set(TagAlone, []byte{0}) }
 
 // Interrupted says that the worker shuts down. The attempts of released records are interrupted. So are those of renewed
 // records, if the worker is lost before it answers.
@@ -47,7 +52,7 @@ func CutError(b []byte) (e JobError, rest []byte, ok bool) {
 // tagIsolates is a tag of a ShareFetch request: int8, 0.
 const tagIsolates = 10002
 
-// Isolates marks the fetch of a member that honours Redelivery.Alone.
+// Isolates marks the fetch of a member that honours Redelivery.IsolationWait.
 func Isolates(request *kmsg.Tags) { request.Set(tagIsolates, []byte{0}) }
 
 // IsIsolating reports whether Isolates was called.
@@ -60,9 +65,10 @@ type Redelivery struct {
 	First, Last int64
 	// Uncounted is how many of their earlier deliveries do not count towards the delivery limit.
 	Uncounted int8
-	// Alone says that the record is suspected of crashing workers. The member must finish its other jobs, report the
-	// start with a renewal that has TagRan, wait for the response, and then run only this job.
-	Alone bool
+	// IsolationWait is above 0 if the record is suspected of crashing workers. The member waits that long for its other
+	// jobs. If they end, it sends a renewal with TagRan and TagAlone, waits for the response, and runs only this job.
+	// Otherwise it runs the job like any other. It is sent as an int32 of seconds.
+	IsolationWait time.Duration
 }
 
 // TagRedeliveries is a tag of the response to a ShareFetch that Isolates or ReportsStarts has marked. Its value is a sequence of
@@ -75,7 +81,8 @@ func (r Redelivery) Append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(r.Partition))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.First))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.Last))
-	return append(b, byte(r.Uncounted), byteOf(r.Alone))
+	b = append(b, byte(r.Uncounted))
+	return binary.BigEndian.AppendUint32(b, uint32(r.IsolationWait/time.Second))
 }
 
 // Redeliveries reads TagRedeliveries. Most responses have none.
@@ -83,12 +90,12 @@ func Redeliveries(response *kmsg.Tags) (all []Redelivery) {
 	r := binread.Reader{Rest: TagValue(response, TagRedeliveries)}
 	for len(r.Rest) > 0 {
 		next := Redelivery{
-			Topic:     r.UUID(),
-			Partition: int32(r.Uint32()),
-			First:     int64(r.Uint64()),
-			Last:      int64(r.Uint64()),
-			Uncounted: int8(r.Uint8()),
-			Alone:     r.Uint8() == 1,
+			Topic:         r.UUID(),
+			Partition:     int32(r.Uint32()),
+			First:         int64(r.Uint64()),
+			Last:          int64(r.Uint64()),
+			Uncounted:     int8(r.Uint8()),
+			IsolationWait: time.Duration(r.Uint32()) * time.Second,
 		}
 		if r.Err != nil {
 			break

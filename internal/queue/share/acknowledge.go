@@ -49,8 +49,14 @@ type Options struct {
 	// Interrupted is for Release: the worker has stopped in an orderly way (outcomes.go). With the delay
 	// None, the record keeps its place. With ShuttingDown, it says that the member will not answer again.
 	Interrupted bool
+	// Counts is for Interrupted: the delivery counts all the same, because the worker's protocol demands that.
+	Counts bool
+	// Lost is for a Release by a gateway: the worker's connection has broken.
+	Lost bool
 	// ShuttingDown is for Renew: if the member is lost from now on, the attempt is interrupted.
 	ShuttingDown bool
+	// Alone is for Renew: the member has no other job, and starts none until it has answered for this one.
+	Alone bool
 	// InPlace is for Snooze: the record does not go behind those that wait.
 	InPlace bool
 	// Refused is for Snooze: Reason says why the work could not be done for now.
@@ -223,10 +229,10 @@ func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
 		t, o = Release, &Options{Delay: None}
 	}
 	outcome := outcomeOf(t, o)
-	switch outcome {
-	case queuewire.OutcomeInterrupted, queuewire.OutcomeNotStarted:
+	switch {
+	case outcome == queuewire.OutcomeInterrupted && !o.Counts, outcome == queuewire.OutcomeNotStarted:
 		p.counters.Returned += last - first + 1
-	case queuewire.OutcomeSnoozed:
+	case outcome == queuewire.OutcomeSnoozed:
 		p.counters.Snoozes += last - first + 1
 		p.runs.at(first).owner.service.began = p.now // the next job of its prefetch begins now
 	default:
@@ -247,6 +253,7 @@ func (p *Partition) renew(first, last int64, o *Options) {
 	lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
 	p.change(first, last, func(r *run) {
 		r.lockStored = true
+		r.alone = r.alone || o.Alone
 		if !p.cfg.NoRenewal { // with that setting, only the notice of a shutdown gets here
 			r.lock = lock
 			r.renewed = true
@@ -268,6 +275,8 @@ func outcomeOf(t Type, o *Options) queuewire.Outcome {
 		return queuewire.OutcomeSnoozed
 	case t != Release:
 		return queuewire.OutcomeRunning
+	case o.Lost:
+		return queuewire.OutcomeWorkerLost
 	case o.Interrupted:
 		return queuewire.OutcomeInterrupted
 	case o.NotStarted:
@@ -323,7 +332,10 @@ func (p *Partition) awaitAll(token any) (done bool) {
 func (p *Partition) Leave(now time.Time, member string) {
 	p.Tick(now)
 	for _, s := range p.owners[holder{member: member}].spans() {
-		p.abandon(p.runs.at(s.first), &p.counters.Left, sessionEndedText)
+		p.abandon(p.runs.at(s.first), &p.counters.Left, SessionEndedText)
+	}
+	for _, o := range p.owners {
+		o.memberLeft = o.memberLeft || o.in.ID != "" && o.acceptedBy == member
 	}
 }
 

@@ -104,12 +104,12 @@ type Delivery struct {
 	First, Last int64
 	Deliveries  int16 // the delivery count, including this delivery
 	Uncounted   int8  // the part of Deliveries that does not count towards the delivery limit
-	Alone       bool  // the worker must run the record alone (isolation.go)
+	Losses      int8  // of a suspect, which the worker must run alone (isolation.go); 0 for all other records
 }
 
 // continues reports whether d can be joined to the delivery before it.
 func (d *Delivery) continues(before *Delivery) bool {
-	return before.Last+1 == d.First && before.Deliveries == d.Deliveries && before.Uncounted == d.Uncounted && !before.Alone && !d.Alone
+	return before.Last+1 == d.First && before.Deliveries == d.Deliveries && before.Uncounted == d.Uncounted && before.Losses == 0 && d.Losses == 0
 }
 
 // Next returns the offsets that the caller should read from the log for Acquire. first is the first
@@ -341,13 +341,16 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	a.alone = most > 0
 	last = first + n - 1
 	count := min(r.deliveries, maxDeliveries-1) + 1
-	d := Delivery{First: first, Last: last, Deliveries: count, Uncounted: r.interruptions, Alone: a.p.runsAlone(r, &a.owner.worker)}
+	d := Delivery{First: first, Last: last, Deliveries: count, Uncounted: r.interruptions}
+	if a.p.isSuspect(r, &a.owner.worker) {
+		d.Losses = r.losses
+	}
 	a.owner.beginService(a.p.now, first, a.limits.Prefetches)
 	a.p.changeInMemory(first, last, func(r *run) {
 		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(cmp.Or(a.limits.Lock, a.p.cfg.LockDuration)), a.p.now
 		r.began = a.p.now
 		r.started = a.p.wall(a.p.now).UnixMilli()
-		r.waits = (a.limits.ReportsStarts || d.Alone) && !a.p.cfg.NoRenewal // only a renewal can report the start
+		r.waits = (a.limits.ReportsStarts || d.Losses > 0) && !a.p.cfg.NoRenewal // only a renewal can report the start
 	})
 	a.taken += n
 	a.p.counters.Delivered += n

@@ -30,8 +30,16 @@ func (p *Partition) record(r *run, outcome queuewire.Outcome, counted bool, o *O
 	}
 	h, _ := r.history.Unpack() // this package has packed it
 	h.Attempts = append(h.Attempts, a)
-	r.history = p.pack(&h)
+	dies := outcome == queuewire.OutcomeRejected || counted && p.usedUp(r)
+	if dies && p.counts[Archiving] < fewDeadLetters {
+		r.history = h.Pack() // the dead letter takes it off the node's budget in a moment
+	} else {
+		r.history = p.pack(&h)
+	}
 }
+
+// fewDeadLetters is how many records may wait for their dead letters before the histories of further ones are abridged too.
+const fewDeadLetters = 1000
 
 // attemptOf returns the attempt of an acquired run so far.
 func (p *Partition) attemptOf(r *run) queuewire.Attempt {
@@ -56,7 +64,7 @@ func (p *Partition) History(offset int64) queuewire.History {
 		return queuewire.History{}
 	}
 	h, _ := r.history.Unpack() // this package has packed it
-	if r.status == Acquired && !r.owner.looks {
+	if r.status == Acquired && !r.owner.looks && !p.awaitsIsolation(r) {
 		h.Attempts = append(h.Attempts, p.attemptOf(r))
 	}
 	return h

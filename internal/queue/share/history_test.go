@@ -77,7 +77,7 @@ func TestRedriveRestoresTheHistoryOnce(t *testing.T) {
 
 func TestHistoriesAboveTheLimitAreAbridged(t *testing.T) {
 	const limit, records = 10_000, 100
-	f := newFailing(t, Config{DeliveryLimit: 5, RecordsAttempts: true}, records)
+	f := newFailing(t, Config{DeliveryLimit: 5, DeadLetters: true, RecordsAttempts: true}, records)
 	f.p.LimitHistories(limit)
 	failure := Options{Reason: "down", Error: queuewire.JobError{Stack: strings.Repeat("s", 1000)}}
 	for range 2 {
@@ -95,5 +95,49 @@ func TestHistoriesAboveTheLimitAreAbridged(t *testing.T) {
 	h := f.p.History(records - 1)
 	if len(h.Attempts) != 1 || h.Omitted != 1 || !h.Attempts[0].Trimmed || f.p.Job(f.now, records-1).Reason != "down" {
 		t.Errorf("the last job has %+v", h)
+	}
+	f.takeAll("a")
+	if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{First: records - 1, Last: records - 1, Types: []Type{Reject}, Options: failure}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if h := f.p.History(records - 1); h.Attempts[len(h.Attempts)-1].Error.Stack != failure.Error.Stack {
+		t.Errorf("the dead letter has %+v", h)
+	}
+}
+
+func TestAbortAfterACrashIsALostWorker(t *testing.T) {
+	for want, crashes := range map[queuewire.Outcome]bool{queuewire.OutcomeWorkerLost: true, queuewire.OutcomeFailed: false} {
+		f := newFailing(t, Config{DeliveryLimit: 3, RecordsAttempts: true}, 1)
+		f.takeAll("a")
+		in := Transaction{ID: "t", Producer: 1}
+		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Types: []Type{AcceptIn}, Options: Options{Transaction: in}}}, nil); err != nil {
+			t.Fatal(err)
+		}
+		f.p.Leave(f.now, "another member")
+		if crashes {
+			f.p.Leave(f.now, "a")
+		}
+		f.p.EndTransaction(f.now, in.Abort(), nil)
+		if a := f.p.History(0).Attempts[0]; a.Outcome != want || a.Counted == crashes {
+			t.Errorf("the attempt is %+v, want %v", a, want)
+		}
+	}
+}
+
+// Such a record may make a supervisor stop its workers, and the others must not reach MaxInterruptions with it.
+func TestManyKillsInShutdownsLeadToIsolation(t *testing.T) {
+	f := newFailing(t, Config{DeliveryLimit: 3, RecordsAttempts: true}, 1)
+	var waits []time.Duration
+	for range killsInShutdown + lossesToIsolate + 3 {
+		if wait := IsolationWait(f.takeAll("a")[0].Losses); wait > 0 {
+			waits = append(waits, wait)
+		}
+		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Types: []Type{Renew}, Options: Options{ShuttingDown: true}}}, nil); err != nil {
+			t.Fatal(err)
+		}
+		f.p.Leave(f.now, "a")
+	}
+	if want := []time.Duration{10 * time.Second, 40 * time.Second, 160 * time.Second}; !slices.Equal(waits, want) {
+		t.Errorf("the workers wait for %v", waits)
 	}
 }

@@ -1,24 +1,40 @@
 package share
 
+import "time"
+
 // A record that crashes its worker also ends the attempts of all records that the worker has. To find the guilty one
-// without counting attempts against the others, a record whose workers were lost twice in a row is delivered with
-// Delivery.Alone. A worker that supports this finishes its other jobs, confirms the start with Options.Ran, and
-// runs nothing else. Only then does the loss of such a worker count.
+// without counting attempts against the others, a record whose workers were lost twice in a row is a suspect. A worker
+// that supports isolation lets its other jobs finish, confirms with Options.Alone that it has none left, and runs
+// nothing else. Only then does the loss of such a worker count.
 //
 // The worker has to confirm, because no leader can know what else a worker has: its other jobs may be from other
 // partitions or queues. The loss of any other worker always counts, or a crashing record would never become a dead letter.
+//
+// A worker waits for its other jobs only for IsolationWait, because one of them may hang. It then runs the suspect beside
+// them, without confirming. Most suspects are innocent and succeed, and the guilty one gets a longer wait each time.
 
 const (
-	// lossesToIsolate is after how many lost workers in a row a record runs alone.
+	// lossesToIsolate is after how many lost workers in a row a record is a suspect.
 	lossesToIsolate = 2
+	// mostLosses ends the growth of IsolationWait, at about 11 hours.
+	mostLosses = 8
 	// leastIsolatedLimit is the lowest delivery limit with isolation. Whoever sets a lower one wants few deliveries.
 	leastIsolatedLimit = 3
 )
 
+// IsolationWait returns how long a worker waits for its other jobs before it runs a suspect (Delivery.Losses): 10 seconds
+// at first, and four times as long after each further loss.
+func IsolationWait(losses int8) time.Duration {
+	if losses < lossesToIsolate {
+		return 0
+	}
+	return 10 * time.Second << (2 * (min(losses, mostLosses) - lossesToIsolate))
+}
+
 // Worker is what the partition knows about the program behind a member.
 type Worker struct {
 	Name string // for the history; at most queuewire.MaxWorkerBytes
-	// Isolates says that the worker honours Delivery.Alone.
+	// Isolates says that the worker runs suspects alone.
 	Isolates bool
 	// Take is the hash of the id with which the worker can abandon the take of a lease, or 0.
 	Take uint64
@@ -34,23 +50,20 @@ func (p *Partition) isolates(w *Worker) bool {
 	return w.Isolates && p.cfg.RecordsAttempts && !p.cfg.NoRenewal && (limit <= 0 || limit >= leastIsolatedLimit)
 }
 
-// runsAlone reports whether a worker is told to run the records of r alone.
-func (p *Partition) runsAlone(r *run, w *Worker) bool {
+// isSuspect reports whether a worker is told to run the records of r alone.
+func (p *Partition) isSuspect(r *run, w *Worker) bool {
 	return r.losses >= lossesToIsolate && p.isolates(w)
 }
 
 // forgives reports whether the loss of an acquired run's worker may be the fault of another record.
-func (p *Partition) forgives(r *run) bool {
-	w := &r.owner.worker
-	return p.isolates(w) && (!p.runsAlone(r, w) || r.waits)
-}
+func (p *Partition) forgives(r *run) bool { return p.isolates(&r.owner.worker) && !r.alone }
 
 func (p *Partition) noteLosses(r *run, change lossChange) {
 	switch {
 	case change == clearLosses:
 		r.losses = 0
 	case change == addLoss && p.cfg.RecordsAttempts:
-		r.losses = min(r.losses+1, lossesToIsolate)
+		r.losses = min(r.losses+1, mostLosses)
 	}
 }
 
@@ -61,7 +74,7 @@ func (p *Partition) noteLosses(r *run, change lossChange) {
 func (p *Partition) mostTogether(r *run, w *Worker) int64 {
 	limit := p.cfg.DeliveryLimit
 	switch {
-	case p.runsAlone(r, w):
+	case p.isSuspect(r, w):
 		return 1
 	case p.isolates(w), limit <= 0, p.cfg.LimitAtTake: // callers of SQS expect full responses
 		return 0
@@ -73,4 +86,9 @@ func (p *Partition) mostTogether(r *run, w *Worker) int64 {
 		return max(1, r.size()>>min(over+1, 62))
 	}
 	return 0
+}
+
+// awaitsIsolation reports whether a worker has the records of r, and waits for its other jobs before it starts them.
+func (p *Partition) awaitsIsolation(r *run) bool {
+	return r.status == Acquired && r.waits && p.isSuspect(r, &r.owner.worker)
 }

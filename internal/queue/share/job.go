@@ -17,6 +17,8 @@ type Job struct {
 	Unseen bool
 	// OwnDelay says that a delay in its headers applies, and may not be in Until yet.
 	OwnDelay bool
+	// Suspect says that it will be delivered to run alone, and AwaitsIsolation that its worker has not started it yet.
+	Suspect, AwaitsIsolation bool
 }
 
 // Job returns the state of a record that the log has, or has had.
@@ -30,6 +32,8 @@ func (p *Partition) Job(now time.Time, offset int64) Job {
 	}
 	j := Job{Info: p.infoOf(r), OwnDelay: p.cfg.Later && r.fresh()}
 	j.First, j.Last = offset, offset
+	j.Suspect = r.status == Available && p.isSuspect(r, &Worker{Isolates: true})
+	j.AwaitsIsolation = p.awaitsIsolation(r)
 	_, j.Unseen = p.Unseen(offset, offset)
 	return j
 }

@@ -18,6 +18,7 @@ type modelRecord struct {
 	interruptions   int
 	losses          int                 // workers that were lost in a row
 	shuttingDown    bool                // its member has said so
+	alone           bool                // its member has confirmed that it has no other job
 	outlived        bool                // its member has answered after it had run for too long
 	past            []queuewire.Attempt // only outcome and Counted are set
 	member          string
@@ -62,6 +63,8 @@ type model struct {
 	running   modelRunning
 	open      int64 // deliveries that have not ended, by the counters
 
+	acceptedBy map[Transaction]modelAcceptor
+
 	behind  map[int64]bool // records that have failed often, and wait for the others
 	lapEnd  int64          // the end of the log when the first of them went behind
 	tail    map[int64]bool // records of the previous lap that wait for its other records
@@ -90,6 +93,7 @@ func newModel(t *rapid.T) *model {
 	if rapid.Bool().Draw(t, "backoff") {
 		m.cfg.Backoff = func(n int) time.Duration { return time.Duration(n) * 10 * time.Second }
 	}
+	m.acceptedBy = map[Transaction]modelAcceptor{}
 	m.drawTurns()
 	m.drawRemoval()
 	m.p = New(m.now, m.cfg, State{})
@@ -260,7 +264,8 @@ func (m *model) fetch() {
 			m.checkMarks(d, r)
 			r.shuttingDown = false
 			r.outlived = false
-			if (limits.ReportsStarts || d.Alone) && !m.cfg.NoRenewal {
+			r.alone = false
+			if (limits.ReportsStarts || d.Losses > 0) && !m.cfg.NoRenewal {
 				r.began = time.Time{}
 			}
 			r.stop, r.snoozed = 0, false
@@ -457,6 +462,7 @@ func (m *model) acknowledge() {
 	}
 	options.Interrupted = rapid.IntRange(0, 3).Draw(m.t, "interrupted") == 0
 	options.ShuttingDown = shuttingDown
+	options.Alone = rapid.IntRange(0, 2).Draw(m.t, "alone") == 0
 	options.Ran = rapid.SampledFrom([]time.Duration{0, 0, time.Second, 25 * time.Second}).Draw(m.t, "ran")
 	acks := []Acknowledgement{{First: first, Last: last, Types: types, Options: options}}
 	done, err := m.p.Acknowledge(m.now, member, acks, m.token)
@@ -498,6 +504,7 @@ func (m *model) acknowledge() {
 			if options.ShuttingDown && options.Interrupted && !m.cfg.RecordsAttempts && r.deliveries > r.interruptions {
 				r.interruptions++
 			}
+			r.alone = r.alone || options.Alone
 			r.shuttingDown = r.shuttingDown || options.ShuttingDown && m.cfg.RecordsAttempts
 			r.lockStored = false
 			m.storeLocks(first + i)
@@ -625,6 +632,9 @@ func (m *model) leave() { m.leaveAs(rapid.SampledFrom(modelMembers).Draw(m.t, "m
 func (m *model) leaveAs(member string) {
 	m.time()
 	m.p.Leave(m.now, member)
+	for in, by := range m.acceptedBy {
+		m.acceptedBy[in] = modelAcceptor{by.member, by.left || by.member == member}
+	}
 	for offset := range m.records {
 		if r := &m.records[offset]; r.status == Acquired && r.member == member {
 			m.lose(int64(offset))
@@ -698,6 +708,7 @@ func (m *model) fail() {
 	m.deadTopic.known = false
 	m.open = m.p.Count(Acquired)
 	clear(m.answers)
+	clear(m.acceptedBy)
 	for offset := range m.records {
 		r := &m.records[offset]
 		*r = modelRecord{exists: r.exists, later: r.later, key: r.key, priority: r.priority, status: Available, stored: true}
@@ -711,6 +722,7 @@ func (m *model) fail() {
 			r.status, r.deliveries, r.at = b.Status, int(b.Deliveries), b.NotBefore
 			r.interruptions = int(b.Interruptions)
 			r.losses = int(b.Losses)
+			r.alone = b.Attempt.Alone
 			r.shuttingDown = b.Attempt.ShuttingDown
 			r.past = outcomesOf(b.History)
 			r.rescheduled, r.failure = b.Cause.isRescheduled(), b.Reason

@@ -3,6 +3,7 @@ package share
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -69,16 +70,29 @@ const (
 	MaxInterruptions = 100
 	// interruptionsOfFailure is how many interruptions hold a record back as much as one failure does.
 	interruptionsOfFailure = 5
+	// killsInShutdown is up to how many interruptions a kill during a shutdown is one more. Beyond that, the record may be
+	// what makes a supervisor stop its workers, as by using too much memory. Isolation then spares the other records.
+	killsInShutdown = 20
 )
 
+const interruptedPrefix = "its workers have stopped "
+
 func interruptedText(count int8) string {
-	return fmt.Sprintf("its workers have stopped %d times without finishing it; the limit is %d", count, MaxInterruptions)
+	return fmt.Sprintf("%s%d times without finishing it; the limit is %d", interruptedPrefix, count, MaxInterruptions)
+}
+
+// lastError returns the reason of a run if that is the error of a failed attempt.
+func (r *run) lastError() string {
+	if strings.HasPrefix(r.reason, interruptedPrefix) {
+		return ""
+	}
+	return r.reason
 }
 
 // The error messages of OutcomeWorkerLost.
 const (
 	lockExpiredText  = "the worker did not answer before its lock expired"
-	sessionEndedText = "the worker did not answer before its connection or session ended"
+	SessionEndedText = "the worker did not answer before its connection or session ended"
 )
 
 // attempts returns the deliveries that count towards the delivery limit.
@@ -105,6 +119,8 @@ func (p *Partition) endAttempt(first, last int64, outcome queuewire.Outcome, o *
 		row := &rules[outcome]
 		if outcome == queuewire.OutcomeWorkerLost && p.forgives(r) {
 			row = &forgivenLoss
+		} else if outcome == queuewire.OutcomeInterrupted && o.Counts {
+			row = &rules[queuewire.OutcomeFailed]
 		}
 		p.account(s, outcome, row, o)
 		if row.fate == deadLettered {
@@ -159,7 +175,7 @@ func (p *Partition) retry(s span, outcome queuewire.Outcome, row *rule, o *Optio
 	r := p.runs.at(s.first)
 	expired := r.expired
 	if row.limit != noLimit && p.usedUp(r) && !p.cfg.LimitAtTake {
-		p.giveUp(s.first, s.last, DeliveryLimitReached, p.finalReason(r, outcome, o))
+		p.giveUp(s.first, s.last, DeliveryLimitReached, finalReason(r, outcome, o))
 	} else {
 		p.requeue(r, s, outcome, row, o)
 	}
@@ -186,7 +202,11 @@ func (p *Partition) requeue(r *run, s span, outcome queuewire.Outcome, row *rule
 		}
 		behind = p.goesBehind(r) && (row.limit == deliveryLimit || wait != None)
 	}
-	reason := p.failureOf(reasonAfter(r, outcome, o))
+	reason := reasonAfter(r, outcome, o)
+	if row.limit != noLimit && p.usedUp(r) { // with LimitAtTake, the next take makes it a dead letter
+		reason = finalReason(r, outcome, o)
+	}
+	reason = p.failureOf(reason)
 	since := r.since
 	p.change(s.first, s.last, func(r *run) {
 		r.end(Available)
@@ -209,7 +229,7 @@ func reasonAfter(r *run, outcome queuewire.Outcome, o *Options) string {
 	case outcome == queuewire.OutcomeSnoozed && o.Refused:
 		return cmp.Or(o.Reason, r.reason)
 	case outcome == queuewire.OutcomeInterrupted && r.interruptions >= interruptionsOfFailure:
-		return interruptedText(r.interruptions)
+		return cmp.Or(r.lastError(), interruptedText(r.interruptions))
 	case outcome == queuewire.OutcomeWorkerLost && r.reason == queuewire.RanTooLong:
 		return "" // Stand takes that text for the end of the latest attempt
 	}
@@ -217,16 +237,21 @@ func reasonAfter(r *run, outcome queuewire.Outcome, o *Options) string {
 }
 
 // finalReason returns the error text of the dead letter of a run that has reached a limit.
-func (p *Partition) finalReason(r *run, outcome queuewire.Outcome, o *Options) string {
+func finalReason(r *run, outcome queuewire.Outcome, o *Options) string {
+	end := o.Reason
+	ofKafka := r.owner.service.kind == Member && !r.owner.worker.Isolates
 	switch {
-	case outcome != queuewire.OutcomeWorkerLost:
-		return reasonAfter(r, outcome, o)
-	case r.reason != "":
-		return o.Reason + "; the previous error was: " + r.reason
-	case r.owner.worker.Isolates:
-		return o.Reason
+	case outcome == queuewire.OutcomeFailed, outcome == queuewire.OutcomeTimedOut:
+		return end
+	case r.interruptions >= MaxInterruptions:
+		end = interruptedText(r.interruptions)
+	case ofKafka && r.lastError() == "":
+		return "" // the dead letter gets Kafka's text
 	}
-	return "" // Kafka's clients get Kafka's text
+	if previous := r.lastError(); previous != "" && end != "" {
+		return end + "; the previous error was: " + previous
+	}
+	return cmp.Or(end, r.reason)
 }
 
 // abandon ends the delivery of a run whose member has not answered, and adds it to counter if its worker is lost.
@@ -237,7 +262,7 @@ func (p *Partition) abandon(r *run, counter *int64, why string) {
 		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
 	case r.owner.looks:
 		p.acknowledge(r.first, r.last, Release, &Options{NotStarted: true})
-	case r.shuttingDown:
+	case r.shuttingDown && (r.interruptions < killsInShutdown || !p.isolates(&r.owner.worker)):
 		p.acknowledge(r.first, r.last, Release, &Options{Interrupted: true, Delay: None, Reason: why})
 	default:
 		*counter += r.size()

@@ -2,6 +2,7 @@ package share
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -17,7 +18,7 @@ func (m *model) isolates(member string) bool {
 // checkMarks checks what a delivery says about a record that it has just acquired.
 func (m *model) checkMarks(d Delivery, r *modelRecord) {
 	alone := r.losses >= 2 && m.isolates(r.member)
-	if d.Alone != alone || int(d.Uncounted) != r.interruptions || alone && d.First != d.Last {
+	if (d.Losses > 0) != alone || int(d.Uncounted) != r.interruptions || alone && d.First != d.Last {
 		m.t.Fatalf("%+v delivers %+v", d, *r)
 	}
 }
@@ -46,7 +47,7 @@ func (m *model) interrupt(offset int64, delay time.Duration) {
 	r := &m.records[offset]
 	failure := r.failure
 	m.account(offset, queuewire.OutcomeInterrupted, false)
-	if r.interruptions >= interruptionsOfFailure {
+	if r.interruptions >= interruptionsOfFailure && (failure == "" || strings.HasPrefix(failure, interruptedPrefix)) {
 		failure = interruptedText(int8(r.interruptions))
 	}
 	m.releaseTo(offset, delay, delay == None)
@@ -56,13 +57,12 @@ func (m *model) interrupt(offset int64, delay time.Duration) {
 // lose ends the attempt of a member that has not answered.
 func (m *model) lose(offset int64) {
 	r := &m.records[offset]
-	ranAlone := r.losses >= 2 && !r.began.IsZero()
-	forgiven := m.isolates(r.member) && !ranAlone
+	forgiven := m.isolates(r.member) && !r.alone
 	if r.stop == Cancelled || r.stop == Overran && (r.outlived || !m.isolates(r.member)) {
 		m.release(offset, 0)
 		return
 	}
-	if r.shuttingDown {
+	if r.shuttingDown && (r.interruptions < killsInShutdown || !m.isolates(r.member)) {
 		m.interrupt(offset, None)
 		return
 	}

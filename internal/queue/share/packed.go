@@ -23,8 +23,8 @@ import (
 //	bit 6      details: cause (a byte), number of the dead letter, reason, owner, transactional id,
 //	           and if that is not empty, producer id and epoch, both signed. If the highest bit of the cause
 //	           is set, the running time in milliseconds (signed) and the stop (a byte) follow. If the
-//	           highest bit of the stop is set, these follow: a byte with the losses in bits 0 to 5, whether
-//	           the worker isolates and whether it shuts down; the history; the worker's
+//	           highest bit of the stop is set, these follow: a byte with the losses in bits 0 to 4, whether
+//	           the worker runs the records alone, whether it isolates and whether it shuts down; the history; the worker's
 //	           name; its take; and the start of the attempt in milliseconds (signed)
 //	bit 7      blocked by its key; only in the pages of a Partition
 const (
@@ -46,6 +46,7 @@ const packedAttempts = 1 << 7
 
 // These are added to the losses.
 const (
+	packedAlone        = 1 << 5
 	packedIsolates     = 1 << 6
 	packedShuttingDown = 1 << 7
 )
@@ -113,6 +114,9 @@ func packDetails(dst []byte, b *Batch) []byte {
 
 func packAttempts(dst []byte, b *Batch) []byte {
 	flags := byte(b.Losses)
+	if b.Attempt.Alone {
+		flags |= packedAlone
+	}
 	if b.Attempt.Worker.Isolates {
 		flags |= packedIsolates
 	}
@@ -191,11 +195,12 @@ func (r *unpacker) details(b *Batch) {
 
 func (r *unpacker) attempts(b *Batch) {
 	flags := r.Uint8()
-	b.Losses = int8(flags &^ (packedIsolates | packedShuttingDown))
+	b.Losses = int8(flags &^ (packedAlone | packedIsolates | packedShuttingDown))
 	b.History = queuewire.PackedHistory(r.text())
 	b.Attempt = OpenAttempt{
 		Worker:        Worker{Name: r.text(), Isolates: flags&packedIsolates != 0, Take: r.Uvarint()},
 		StartedMillis: r.Varint(),
+		Alone:         flags&packedAlone != 0,
 		ShuttingDown:  flags&packedShuttingDown != 0,
 	}
 }

@@ -136,7 +136,10 @@ type owner struct {
 	unrenewed int64 // records whose locks it has not extended
 	service   service
 	worker    Worker
-	looks     bool // see looks.go
+	// For a transaction: the member that has acknowledged in it, and whether its session has ended since. This is not stored.
+	acceptedBy string
+	memberLeft bool
+	looks      bool // see looks.go
 }
 
 // New makes a partition from its stored state. Records between the batches of the state,
@@ -205,6 +208,7 @@ func (p *Partition) runOf(b Batch) run {
 	if r.owner != nil {
 		r.owner.worker = b.Attempt.Worker
 		r.started = b.Attempt.StartedMillis
+		r.alone = b.Attempt.Alone
 		r.shuttingDown = b.Attempt.ShuttingDown
 	}
 	return r

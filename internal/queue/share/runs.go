@@ -37,6 +37,7 @@ type run struct {
 	interruptions int8 // the part of deliveries that does not count for the delivery limit
 	losses        int8 // how many workers in a row were lost while they had it (isolation.go)
 	outlived      bool // its member was heard from after it had run for too long (noteSurvivors)
+	alone         bool // see Options.Alone
 	shuttingDown  bool // see Options.ShuttingDown
 }
 
@@ -84,6 +85,7 @@ func (r *run) end(s Status) {
 	r.started = 0
 	r.shuttingDown = false
 	r.outlived = false
+	r.alone = false
 	r.cause &^= snoozed
 	if r.expired = false; s != Available {
 		r.blocked = false

@@ -99,7 +99,8 @@ type Batch struct {
 type OpenAttempt struct {
 	Worker        Worker
 	StartedMillis int64 // since 1970
-	ShuttingDown  bool  // as in run
+	ShuttingDown  bool  // see Options.ShuttingDown
+	Alone         bool  // see Options.Alone
 }
 
 // HasAttempts reports whether the batch has fields that only the packed format can store.

@@ -11,7 +11,7 @@ import (
 // A member can acknowledge records in a transaction of a producer. From then on the transaction
 // holds the records. Their locks do not expire, even if the member dies. If the transaction
 // commits, the records are accepted. If it is aborted, they are released, and the delivery has
-// failed.
+// failed, unless its worker was lost.
 
 // End is the outcome of a transaction. It implies that the producer's earlier transactions have
 // ended too. Records that those still hold were acknowledged too late, and are released.
@@ -45,7 +45,11 @@ func (t Transaction) Abort() End { return End{Producer: t.Producer, Epoch: t.Epo
 // the first one may not be stored yet.
 func (p *Partition) acceptIn(first, last int64, in Transaction) {
 	o := p.owner(holder{in: in})
-	o.worker = p.runs.at(first).owner.worker
+	if from := p.runs.at(first).owner; from != o {
+		o.worker = from.worker
+		o.acceptedBy = from.member
+		o.memberLeft = false
+	}
 	p.change(first, last, func(r *run) { r.owner, r.lock, r.lockStored = o, 0, false })
 }
 
@@ -75,13 +79,18 @@ func (p *Partition) EndTransaction(now time.Time, e End, token any) (done bool) 
 		if !e.Ends(in) {
 			continue
 		}
-		for _, s := range p.owners[holder{in: in}].spans() {
+		o := p.owners[holder{in: in}]
+		aborted := queuewire.OutcomeFailed
+		if o.memberLeft && p.isolates(&o.worker) {
+			aborted = queuewire.OutcomeWorkerLost
+		}
+		for _, s := range o.spans() {
 			if e.commits(in) {
 				p.count(s.first, s.last, Accept)
 				p.endAttempt(s.first, s.last, queuewire.OutcomeSucceeded, &Options{})
 			} else {
 				p.count(s.first, s.last, Release)
-				p.endAttempt(s.first, s.last, queuewire.OutcomeFailed, &Options{Reason: reasonAborted})
+				p.endAttempt(s.first, s.last, aborted, &Options{Reason: reasonAborted})
 			}
 		}
 	}

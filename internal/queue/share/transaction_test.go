@@ -35,12 +35,33 @@ func (m *model) acceptIn() {
 	if err != nil {
 		return
 	}
+	if m.records[first].in != in {
+		m.acceptedBy[in] = modelAcceptor{member: member}
+	}
 	for offset := first; offset <= last; offset++ {
 		r := &m.records[offset]
 		r.in, r.member, r.at, r.lockStored, r.stored = in, "transaction "+in.ID, time.Time{}, false, false
 		m.round = append(m.round, offset)
 	}
 	m.answers[m.token] = false
+}
+
+// modelAcceptor is the member that has last acknowledged records in a transaction.
+type modelAcceptor struct {
+	member string
+	left   bool
+}
+
+func (m *model) abort(offset int64) {
+	r := &m.records[offset]
+	by := m.acceptedBy[r.in]
+	if !by.left || !m.isolates(by.member) {
+		m.release(offset, 0)
+		return
+	}
+	r.member = by.member
+	r.shuttingDown = false
+	m.lose(offset)
 }
 
 // endTransaction has a marker come, perhaps of a transaction that has no records.
@@ -60,7 +81,7 @@ func (m *model) endTransaction() {
 			continue
 		}
 		if late := e.Raised && r.in.Epoch+1 < e.Epoch || !e.Raised && r.in.Epoch < e.Epoch; late || !e.Commit {
-			m.release(int64(offset), 0)
+			m.abort(int64(offset))
 			continue
 		}
 		r.status, r.stored, r.in = Acknowledged, false, Transaction{}

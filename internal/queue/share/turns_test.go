@@ -126,11 +126,11 @@ func TestRefusedKeyWaitsUntilItIsResumed(t *testing.T) {
 			t.Fatalf("the deliveries are %v, want %s", got, want)
 		}
 	}
-	acquire("[{0 1 1 0 false} {3 3 1 0 false} {5 5 1 0 false}]")
+	acquire("[{0 1 1 0 0} {3 3 1 0 0} {5 5 1 0 0}]")
 	permits[1] = 5
 	acquire("[]")
 	l.ResumeKey(1)
-	acquire("[{2 2 1 0 false} {4 4 1 0 false}]")
+	acquire("[{2 2 1 0 0} {4 4 1 0 0}]")
 }
 
 // A new leader cannot read a locked record that retention has deleted.

@@ -128,7 +128,7 @@ func (p *Partition) batch(r *run) Batch {
 			b.Stop = r.stop
 		}
 		if p.cfg.RecordsAttempts && (r.lockStored || r.owner.in.ID != "") {
-			b.Attempt = OpenAttempt{Worker: r.owner.worker, StartedMillis: r.started, ShuttingDown: r.shuttingDown}
+			b.Attempt = OpenAttempt{Worker: r.owner.worker, StartedMillis: r.started, ShuttingDown: r.shuttingDown, Alone: r.alone}
 		}
 	}
 	return b

@@ -149,6 +149,8 @@ func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
 		state.Member, state.WaitsFor = "", "it was cancelled, and its worker may still be running it"
 	case j.Stop == share.Overran:
 		state.Failure, state.WaitsFor = queuewire.RanTooLong, "this delivery has failed, and ends when its worker answers or its lock ends"
+	case j.AwaitsIsolation:
+		state.WaitsFor = "it has not started: its worker is finishing its other jobs, to run this one alone"
 	case run.State == queuewire.Delayed && j.Cause.IsSnoozed():
 		state.WaitsFor = "its worker has snoozed it"
 	case run.State == queuewire.Dead:
@@ -164,6 +166,9 @@ func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
 		state.WaitsFor = "it may wait for an earlier job with its key: the broker has not read that far yet"
 	default:
 		state.WaitsFor = run.Reason
+	}
+	if j.Suspect && state.WaitsFor == "" {
+		state.WaitsFor = "it will run alone, because its last workers were lost"
 	}
 	return state
 }

@@ -3,6 +3,7 @@
 import asyncio
 import pickle
 import socket
+import subprocess
 import threading
 import time
 from datetime import datetime, timezone
@@ -21,7 +22,7 @@ def job(receipt, **fields):
 
 
 def marked(receipt, **fields):
-    return job(receipt, run_alone=True, **fields)
+    return job(receipt, **{"run_alone": True, "isolation_wait_ms": 90_000, **fields})
 
 
 def taken(*messages):
@@ -102,10 +103,56 @@ class AttemptsTest(FakeNodes):
         """Runs a handler for one job, and returns the request with its verdict."""
         self.broker = broker = Broker(self, response)
         broker.work(handler, **options)
-        soon(lambda: any("receipts" in call for call in broker.calls))
+
+        def verdicts():
+            return [call for call in broker.calls if "receipts" in call and call["action"] != "extend"]
+
+        soon(verdicts)
         broker.close()
-        call = next(call for call in broker.calls if "receipts" in call)
+        call = verdicts()[0]
         return {name: value for name, value in call.items() if name not in ("port", "group", "receipts", "headers")}
+
+    def test_a_marked_job_starts_beside_a_handler_that_hangs_and_is_not_reported_as_alone(self):
+        broker = Broker(self, taken(job("hangs")))
+
+        def handle(delivery):
+            if delivery.name == "hangs":
+                broker.takes += [taken(marked("a", isolation_wait_ms=50)), taken(job("later"))]
+                self.ended.wait()
+
+        broker.work(handle, concurrency=2, grace=0)
+        soon(lambda: broker.acked() == ["a", "later"])
+        self.ended.set()
+        report = broker.of("extend")[0]
+        self.assertEqual((report["receipts"], report["started"], report.get("alone")), (["a"], True, None))
+
+    def test_a_child_that_the_signal_of_a_shutdown_ends_interrupts_its_job(self):
+        for shuts_down in (True, False):
+            with self.subTest(shuts_down=shuts_down):
+
+                def handle(_, shuts_down=shuts_down):
+                    if shuts_down:
+                        self.broker.stop.set()
+                    raise PaperError from subprocess.CalledProcessError(-15, "convert")
+
+                self.assertEqual(self.verdict_for(taken(job("a")), handle).get("interrupted", False), shuts_down)
+
+    def test_a_long_stack_trace_keeps_the_frame_of_the_handler_and_an_unreadable_reason_is_no_obstacle(self):
+        class Unreadable(Exception):
+            def __str__(self):
+                raise AttributeError
+
+        def even(depth):
+            odd(depth)
+
+        def odd(depth):
+            if depth == 0:
+                raise Reject(Unreadable())
+            even(depth - 1)
+
+        verdict = self.verdict_for(taken(job("a")), lambda _: even(50))
+        self.assertEqual(verdict["action"], "reject")
+        self.assertRegex(verdict["error"]["stack"], r"(?s)^[^\n]*in <lambda>\n.*\[…\].*raise Reject")
 
     @patch("fanfold._isolation.CONFIRM_WITHIN", LIMIT)
     def test_a_marked_job_waits_for_the_handlers_and_acks_of_all_clients_and_for_its_confirmation(self):
@@ -117,7 +164,7 @@ class AttemptsTest(FakeNodes):
                 events.append("ack confirmed")
 
         def note_report(call):
-            if call.get("started"):
+            if call.get("alone"):
                 events.append(f"report {call['receipts'][0]}")
 
         def handle_other(delivery):
@@ -341,7 +388,7 @@ class AttemptsTest(FakeNodes):
         self.assertEqual((verdict["action"], verdict["error"]["type"]), ("reject", "Reject"))
         self.assertRegex(message, r"^first é+ \[…\] é+ last$")
         self.assertRegex(stack, r"(?s)^  File .*raise Reject")
-        self.assertNotIn("[…]", stack)
+        self.assertRegex(stack, r"\n  \[…\]\n  File ")  # whole frames are cut
         self.assertLessEqual(len(message.encode()), 600)
         self.assertLessEqual(len(stack.encode()), 1500)
 

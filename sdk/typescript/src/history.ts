@@ -48,7 +48,7 @@ export interface History {
 /** The state of a job in one queue. */
 export interface JobInfo {
   name: string;
-  /** It is "unknown" for a few seconds while the node indexes a large number of dead letters. */
+  /** It is "unknown" if the job is finished or dead: you may not read the dead letters, or the node still indexes them. */
   state: "ready" | "locked" | "delayed" | "blocked" | "dead" | "finished" | "unknown";
   deliveries: number;
   /** Why the last attempt failed, or why the job is a dead letter. */
@@ -70,6 +70,7 @@ interface ShownAttempt extends Pick<Attempt, "outcome" | "counted"> {
 export interface ShownJob extends Pick<JobInfo, "state" | "deliveries"> {
   job: string;
   last_failure?: string;
+  may_be_dead?: boolean;
   history?: { attempts: ShownAttempt[] | null; omitted?: number };
 }
 
@@ -88,5 +89,6 @@ function attemptOf(shown: ShownAttempt): Attempt {
 
 export function jobInfoOf(shown: ShownJob): JobInfo {
   const history = { attempts: shown.history?.attempts?.map(attemptOf) ?? [], omitted: shown.history?.omitted ?? 0 };
-  return { name: shown.job, state: shown.state, deliveries: shown.deliveries, lastFailure: shown.last_failure, history };
+  const state = shown.may_be_dead ? "unknown" : shown.state;
+  return { name: shown.job, state, deliveries: shown.deliveries, lastFailure: shown.last_failure, history };
 }

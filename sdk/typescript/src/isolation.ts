@@ -30,15 +30,22 @@ function allResultsConfirmed(): boolean {
   return ![...participants].some((worker) => worker.hasUnconfirmedResults());
 }
 
-/** Pauses all workers, and calls `run` when the process is idle or `cancelled` is true. They resume after `run`. */
-export async function isolate(cancelled: () => boolean, run: () => Promise<void>): Promise<void> {
+/** Which other jobs the process has when the wait of a marked job ends. It must not start beside another marked one. */
+export type Company = "none" | "ordinary" | "marked";
+
+/**
+ * Pauses all workers, and calls `run` when the process is idle, `withinMs` has passed, or `cancelled` is true.
+ * The workers resume after `run`. The wait is limited because a handler may hang.
+ */
+export async function isolate(withinMs: number, cancelled: () => boolean, run: (company: Company) => Promise<void>): Promise<void> {
   const turn = Symbol();
   const isIdle = () => turns[0] === turn && ![...participants].some((worker) => worker.isBusy());
   turns.push(turn);
   try {
-    await until(() => cancelled() || isIdle(), Infinity);
+    await until(() => cancelled() || isIdle(), withinMs);
+    if (!isIdle()) return await run(turns[0] === turn ? "ordinary" : "marked");
     await until(() => cancelled() || allResultsConfirmed(), CONFIRM_WITHIN_MS);
-    await run();
+    await run("none");
   } finally {
     turns.splice(turns.indexOf(turn), 1);
     for (const worker of participants) worker.resume();

@@ -1,3 +1,4 @@
+import { orElse, UNREADABLE } from "./causes.js";
 import { checkInteger, textOf, type FanfoldError } from "./errors.js";
 import type { JobError } from "./history.js";
 import { jobErrorOf } from "./traces.js";
@@ -149,7 +150,8 @@ export const NOT_STARTED: Verdict = { action: "nack", not_started: true };
 /** Returns the verdict for an error. The history gets the stack trace of `traced`. */
 export function verdictOf(error: unknown, traced: unknown): Verdict {
   if (error instanceof Snooze) return { action: "snooze", delay: duration("delay", error.delay) };
-  const failure = { reason: textOf(error).slice(0, MAX_REASON), error: jobErrorOf(error, traced) };
+  const describe = () => ({ reason: textOf(error).slice(0, MAX_REASON), error: jobErrorOf(error, traced) });
+  const failure = orElse<Pick<Verdict, "reason" | "error">>(describe, { reason: UNREADABLE });
   if (error instanceof RetryAfter) return { action: "nack", ...failure, delay: duration("delay", error.delay) };
   return { action: error instanceof Reject ? "reject" : "nack", ...failure };
 }

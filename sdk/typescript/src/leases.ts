@@ -10,6 +10,8 @@ const SHORTEST_VISIBILITY_MS = 1000;
 const FAILOVER_MS = 10_000;
 /** An extension also finds out whether the job is cancelled, so a long time-out must not make it rare. */
 const EXTEND_WITHIN_MS = 10_000;
+/** After so many failed requests a nack leaves out its stack trace, which a proxy may be refusing. */
+const DETAILS_WITHIN = 10;
 /** Most handlers return within this time after a shutdown has begun, and need no extension that reports it. */
 const ANNOUNCE_AFTER_MS = 200;
 /** A take waits for its acks. So it carries only those whose partition has answered within this time. */
@@ -38,6 +40,8 @@ export class Lease {
   ranTooLong = false;
   /** For a job that runs alone: how far the report of its start has come. */
   start: "unreported" | "reporting" | "confirmed" = "unreported";
+  /** It starts as the only job of the process, so the broker counts a crash against it. */
+  alone = false;
   #signalRead = false;
   /** Each job has its own, so that the listeners of a handler go away with the job. Most jobs never need one. */
   #shutdown: AbortController | undefined;
@@ -163,6 +167,7 @@ export class Leases {
   async deliver(leases: Lease[], repeated: boolean): Promise<void> {
     for (let failures = 0; leases[0]?.verdict && !this.#closed; failures++) {
       const { action, ...fields } = leases[0].verdict;
+      if (failures >= DETAILS_WITHIN) delete fields.error;
       const timeoutMs = Math.min(FIRST_ANSWER_MS * (failures + 1), ATTEMPT_MS);
       const errors = await this.#post(action, leases, fields, { timeoutMs });
       for (const [i, lease] of leases.entries()) {
@@ -180,8 +185,9 @@ export class Leases {
     this.transport.warn(`the ${lease.verdict?.action} of job ${lease.taken.job} is refused${doubt}: ${error.message}`);
   }
 
-  /** Reports that a job which runs alone is about to start. Ticks repeat the report until `lease.start` is confirmed. */
-  reportStart(lease: Lease): void {
+  /** Reports that a marked job is about to start. Ticks repeat the report until `lease.start` is confirmed. */
+  reportStart(lease: Lease, alone: boolean): void {
+    lease.alone = alone;
     lease.start = "reporting";
     void this.extend([lease]);
   }
@@ -196,7 +202,8 @@ export class Leases {
       lease.attempts++;
       lease.extendAt = sentAt + Math.min(lease.intervalMs / 2, 1000);
     }
-    const fields = { visibility: duration("visibility", taken.visibility_ms), started, shutting_down: shuttingDown };
+    const alone = started && leases[0]!.alone ? true : undefined;
+    const fields = { visibility: duration("visibility", taken.visibility_ms), started, alone, shutting_down: shuttingDown };
     const errors = await this.#post("extend", leases, fields, { skip: attempts });
     for (const [i, lease] of leases.entries()) {
       const error = errors[i];

@@ -35,7 +35,8 @@ function stackOf(error: unknown): string {
   let stack = "";
   for (const frame of framesOf(error).map((line) => line.trim())) {
     const longer = stack === "" ? clipMiddle(frame, MAX_STACK_BYTES) : `${stack}\n${frame}`;
-    if (isBoundary(frame) || Buffer.byteLength(longer) > MAX_STACK_BYTES) break;
+    if (isBoundary(frame)) break;
+    if (Buffer.byteLength(longer + CUT_MARK) > MAX_STACK_BYTES) return stack === "" ? longer : `${stack}\n${CUT_MARK.trim()}`;
     stack = longer;
   }
   return stack;

@@ -30,6 +30,7 @@ export interface Taken extends Value {
   last_attempt?: boolean;
   /** It may have crashed its earlier workers. See isolation.ts. */
   run_alone?: boolean;
+  isolation_wait_ms?: number;
   partition: number;
   visibility_ms?: number;
   key: string | null;

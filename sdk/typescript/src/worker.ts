@@ -1,7 +1,8 @@
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
-import { FanfoldError, MAX_TIMER_MS, checkInteger, isError, refuseUnknown, textOf, traceOf } from "./errors.js";
+import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf, traceOf } from "./errors.js";
+import { isCutShort, orElse, UNREADABLE } from "./causes.js";
 import { isIsolating, isolate, participants, type Participant } from "./isolation.js";
 import { ACK, Delivery, NOT_STARTED, Reject, RetryAfter, Snooze, verdictAfterStop, verdictOf, type Decode, type Job } from "./job.js";
 import { Leases, type Lease } from "./leases.js";
@@ -42,6 +43,8 @@ const LAST_ATTEMPT_PAUSE_MS = 1000;
 const START_WITHIN_MS = 250;
 /** How long a shutdown, or a job that runs alone, waits for handlers that were told to stop. */
 const STOP_WITHIN_MS = 1000;
+/** How much sooner than the worker a child process may react to a signal that both have got. */
+const SIGNALS_APART_MS = 250;
 /** How long a shutdown waits for the broker after the last handler. */
 const SETTLE_WITHIN_MS = 10_000;
 /** A worker gives up if all its handlers still run for this time after they were told to stop. */
@@ -311,13 +314,13 @@ export class Worker<T> implements Participant {
     let gaveUp = false; // it stays true, because the job has then left its place among the waiting ones
     const cancelled = () => (gaveUp ||= this.#stopping || lease.controller.signal.aborted || this.#allHandlersHang());
     this.transport.warn(`job ${lease.taken.job} may have crashed its earlier workers, so this process pauses to run it alone`);
-    await isolate(cancelled, async () => {
-      // From this report on, the broker counts a crash against the job.
-      if (!cancelled()) this.#leases.reportStart(lease);
+    await isolate(lease.taken.isolation_wait_ms ?? 0, cancelled, async (company) => {
+      if (cancelled() || company === "marked" || this.#calls.size + this.#waiting.size >= this.#concurrency) return this.#giveBack(call);
+      this.#leases.reportStart(lease, company === "none");
       await until(() => cancelled() || lease.start === "confirmed", Infinity);
       if (cancelled()) return this.#giveBack(call);
       this.#launch(call);
-      await until(() => !this.#calls.has(call) || this.#ignoresStop(lease), Infinity);
+      if (lease.alone) await until(() => !this.#calls.has(call) || this.#ignoresStop(lease), Infinity);
     });
   }
 
@@ -363,25 +366,22 @@ export class Worker<T> implements Participant {
       if (error instanceof BadHandler) this.#giveUp(error);
       failed = new Map([...jobs.keys()].map((job) => [job, error]));
     }
+    if (failed && [...failed.values()].some((error) => isCutShort(error, this.#shutdownReason))) await until(() => this.#stopping, SIGNALS_APART_MS);
     for (const [job, lease] of jobs) {
       const error = failed ? failed.get(job) : undefined;
       // A handler that was told to stop may return with half of its work done.
       if (lease.stopped) this.#leases.answer(lease, verdictAfterStop(lease.stopped, error));
-      else if (this.#isShutdown(error)) this.#leases.answer(lease, verdictAfterStop(this.#shutdownReason, error));
+      else if (this.#stopping && isCutShort(error, this.#shutdownReason)) this.#leases.answer(lease, verdictAfterStop(this.#shutdownReason, error));
       else if (failed && failed.has(job)) this.#fail(lease, error, error);
       else this.#leases.answer(lease, ACK);
     }
   }
 
-  /** Whether an error comes from an operation that `job.shutdown` has aborted. Node wraps the reason in an AbortError. */
-  #isShutdown(error: unknown): boolean {
-    return error === this.#shutdownReason || (isError(error) && error.cause === this.#shutdownReason);
-  }
-
   #fail(lease: Lease, error: unknown, traced: unknown): void {
     this.#leases.answer(lease, verdictOf(error, traced));
     if (error instanceof Snooze) return;
-    const text = error !== traced || error instanceof Reject || error instanceof RetryAfter ? String(error) : traceOf(error);
+    const brief = error !== traced || error instanceof Reject || error instanceof RetryAfter;
+    const text = orElse(() => (brief ? String(error) : traceOf(error)), UNREADABLE);
     this.transport.warn(`job ${lease.taken.job} has failed at delivery ${lease.taken.deliveries}: ${text}`);
   }
 }

@@ -9,7 +9,7 @@ import { makeJob } from "../dist/testing.js";
 import { fake, limit, never, problem, soon } from "./fake.js";
 
 const job = (receipt, fields) => ({ job: receipt, receipt, key: null, value: "1", deliveries: 1, visibility_ms: 90_000, ...fields });
-const marked = (receipt, fields) => job(receipt, { run_alone: true, ...fields });
+const marked = (receipt, fields) => job(receipt, { run_alone: true, isolation_wait_ms: 90_000, ...fields });
 const last = (receipt) => job(receipt, { last_attempt: true });
 /** The responses to a take at this release, and at Fanfold 0.5. */
 const taken = (...messages) => ({ outcomes: true, messages });
@@ -34,14 +34,16 @@ async function broker(t, takes, respond = () => {}) {
   return { ...node, of, acked, givenBack };
 }
 
+const isVerdict = (call) => call.receipts && call.action !== "extend";
+
 /** Runs a handler for one job, and returns the request with its verdict. */
 async function verdictFor(t, response, handler, options) {
   const { queue, calls } = await broker(t, [response]);
   const done = queue.subscribe("q", (delivery) => handler(delivery, queue), options);
-  await soon(() => calls.some((call) => call.receipts));
+  await soon(() => calls.some(isVerdict));
   await queue.close();
   await done;
-  const { group: _, receipts: __, ...verdict } = calls.find((call) => call.receipts);
+  const { group: _, receipts: __, ...verdict } = calls.find(isVerdict);
   return verdict;
 }
 
@@ -54,7 +56,7 @@ test("a marked job waits for the handlers and acks of all clients, and for the c
     events.push("ack confirmed");
   });
   const takes = [];
-  const own = await broker(t, takes, (call) => void (call.started && events.push(`report ${call.receipts}`)));
+  const own = await broker(t, takes, (call) => void (call.alone && events.push(`report ${call.receipts}`)));
   void other.queue.subscribe("q", async (delivery) => {
     events.push(`run ${delivery.name}`);
     if (delivery.name !== "other") return;
@@ -257,7 +259,7 @@ test("a long error keeps both ends of its message, and its first frames", limit,
   const { action, error } = await verdictFor(t, taken(job("a")), () => raise(long));
   assert.equal(action, "reject");
   assert.match(error.message, /^first é+ \[…\] é+ last$/);
-  assert.match(error.stack, /^at frame0 .*:1\)$/s);
+  assert.match(error.stack, /^at frame0 .*:1\)\n\[…\]$/s);
   assert.ok(Buffer.byteLength(error.message) <= 600 && Buffer.byteLength(error.stack) <= 1500);
 });
 
@@ -283,4 +285,34 @@ test("publish and publishBatch report duplicates", limit, async (t) => {
 test("makeJob has all fields of a job", () => {
   const made = makeJob("x", { attempt: 3, shutdown: AbortSignal.abort() });
   assert.deepEqual([made.data, made.attempt, made.deliveries, made.shutdown.aborted, made.signal.aborted], ["x", 3, 3, true, false]);
+});
+
+test("a marked job starts beside a handler that hangs, and is not reported as alone", limit, async (t) => {
+  const takes = [taken(job("hangs"))];
+  const { queue, of, acked } = await broker(t, takes);
+  void queue.subscribe("q", async (delivery) => {
+    if (delivery.name !== "hangs") return;
+    takes.push(taken(marked("a", { isolation_wait_ms: 50 })), taken(job("later")));
+    await soon(() => acked().includes("later"));
+  }, { concurrency: 2 });
+  await soon(() => acked().includes("hangs"));
+  const { receipts, started, alone } = of("extend")[0];
+  assert.deepEqual([acked(), receipts, started, alone], [["a", "later", "hangs"], ["a"], true, undefined]);
+});
+
+test("a child that the signal of a shutdown ends interrupts its job", limit, async (t) => {
+  for (const shutsDown of [true, false]) {
+    const stop = new AbortController();
+    const verdict = await verdictFor(t, taken(job("a")), () => {
+      if (shutsDown) stop.abort();
+      throw new Error("the export failed", { cause: Object.assign(new Error("convert"), { signal: "SIGTERM" }) });
+    }, { signal: stop.signal });
+    assert.equal(verdict.interrupted ?? false, shutsDown);
+  }
+});
+
+test("an error that cannot be read fails its job, and not the process", limit, async (t) => {
+  const error = Object.defineProperty(new Error(), "message", { get: () => assert.fail("there is no response") });
+  const verdict = await verdictFor(t, taken(job("a")), () => Promise.reject(error));
+  assert.equal(verdict.action, "nack");
 });

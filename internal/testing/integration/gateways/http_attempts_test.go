@@ -104,6 +104,7 @@ func TestHistorySurvivesFailoversDeathBackupAndRedrive(t *testing.T) {
 		if strings.Contains(headers, queuewire.DeadHistory) || !strings.Contains(headers, "did not answer before its lock expired; the previous error was: Declined") {
 			t.Errorf("a worker gets the dead letter with %s", headers)
 		}
+		s.wantHistory(letter.Job, dead+" failed*") // a visibility timeout of 0 s is a nack
 
 		restored := start(simrig.Start(t, s.BackUp(storetest.New()), simtest.Config{Seed: 2, Nodes: 1}))
 		restored.wantHistory("q:0:0", dead)
@@ -181,6 +182,7 @@ func TestWaitForIsolationIsNoRunningTime(t *testing.T) {
 		}
 		s.Pass(time.Minute)
 		s.losePower()
+		s.wantHistory("q:0:0", "worker_lost worker_lost") // it is not running yet
 		s.settle(1, "extend", j, `,"started":true`, http.StatusOK)
 		s.Pass(11 * time.Second)
 		s.settle(1, "ack", j, "", http.StatusConflict)

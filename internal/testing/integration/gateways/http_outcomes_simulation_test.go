@@ -124,7 +124,7 @@ func (l *outcomesLoad) try(rng *rand.Rand, j job) {
 	settle := func(verb, more string) bool {
 		return l.post(rng, "queues/q/"+verb, fmt.Sprintf(`{"receipts":[%q]%s}`, j.Receipt, more))
 	}
-	if j.RunAlone && !settle("extend", `,"started":true,"visibility":"4s"`) {
+	if j.RunAlone && !settle("extend", `,"alone":true,"visibility":"4s"`) {
 		t.Outcome = queuewire.OutcomeWorkerLost
 		return
 	}

@@ -230,3 +230,16 @@ func TestAMoveTaskPushesNoMessageOut(t *testing.T) {
 		dlq.counts(8, 0, 0)
 	})
 }
+
+func TestMoveTaskKeepsTheHistory(t *testing.T) {
+	withSQS(t, 3, func(c *sqsClient) {
+		dlq := c.create("dlq")
+		c.create("one", "RedrivePolicy", redrive(dlq, 1)).fill(1)
+		dlq.move("").has()
+		c.pass(time.Second)
+		moved, err := c.queues.Job(c.t.Context(), queueapi.Itself("test"), queuewire.JobCall{Name: queuewire.JobName{Topic: "one", Offset: 1}, Group: "one"})
+		if err != nil || moved.History == nil || !moved.History.Attempts[0].Redriven {
+			c.t.Errorf("the moved job is %+v, %v", moved, err)
+		}
+	})
+}

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
 from contextvars import Context
 from queue import SimpleQueue
+from subprocess import CalledProcessError
 from time import monotonic
 from typing import Any
 
@@ -16,8 +17,10 @@ from ._leases import ACK, Lease, Verdict
 from ._log import log
 from ._options import Decode
 from ._threads import new_selector, start_thread
+from ._traces import MAX_CAUSES
 from ._wire import leaves_of, text_of
 
+STOP_STATUSES = (-15, -2, 143, 130)  # of a child that SIGTERM or SIGINT has ended, also behind a shell
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 
 
@@ -31,6 +34,21 @@ def _unwrapped(error: BaseException) -> BaseException:
     return leaves[0] if all(isinstance(leaf, Reject | RetryAfter | Snooze) for leaf in leaves) else error
 
 
+def _is_cut_short(error: BaseException) -> bool:
+    """Whether an error comes from a cancellation, or from a child process that SIGTERM or SIGINT has ended."""
+    if isinstance(error, Reject | RetryAfter | Snooze):
+        return False
+    cause: BaseException | None = error
+    for _ in range(MAX_CAUSES):
+        if isinstance(cause, asyncio.CancelledError | KeyboardInterrupt):
+            # A timeout of asyncio has a cancellation as its cause.
+            return not isinstance(error, TimeoutError | asyncio.TimeoutError)
+        if isinstance(cause, CalledProcessError) and cause.returncode in STOP_STATUSES:
+            return True
+        cause = cause and (cause.__cause__ or cause.__context__)
+    return False
+
+
 class Call:
     """One call of the handler. The handler's thread writes `verdicts`, and the worker reads them afterwards."""
 
@@ -38,6 +56,7 @@ class Call:
         self.leases = leases
         self.since = monotonic()
         self.verdicts: dict[Lease, Verdict] = {}
+        self.cut_short: set[Lease] = set()  # their errors are no failures if the worker is shutting down
         self.jobs: dict[Job[Any], Lease] = {}
         self.task: asyncio.Task[None] | None = None
         self.fatal: BaseException | None = None  # it ends the worker
@@ -78,6 +97,8 @@ class Call:
                 self.verdicts[lease] = verdict_after_stop(stop, error)
             elif error is not None:
                 self.fail(lease, error)
+                if _is_cut_short(error):
+                    self.cut_short.add(lease)
             else:
                 self.verdicts[lease] = ACK
 

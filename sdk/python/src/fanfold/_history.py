@@ -55,7 +55,7 @@ class JobInfo:
     state: str
     """One of "ready", "locked", "delayed", "blocked", "dead" and "finished".
 
-    It is "unknown" for a few seconds while the node indexes a large number of dead letters.
+    It is "unknown" if the job is finished or dead: you may not read the dead letters, or the node still indexes them.
     """
     deliveries: int
     last_failure: str | None
@@ -83,4 +83,5 @@ def job_info_of(shown: Json) -> JobInfo:
     """Reads the response to GET /v1/jobs/NAME."""
     recorded = shown.get("history") or {}
     history = History([_attempt_of(attempt) for attempt in recorded.get("attempts") or ()], recorded.get("omitted", 0))
-    return JobInfo(shown["job"], shown["state"], shown["deliveries"], shown.get("last_failure"), history)
+    state = "unknown" if shown.get("may_be_dead") else shown["state"]
+    return JobInfo(shown["job"], state, shown["deliveries"], shown.get("last_failure"), history)

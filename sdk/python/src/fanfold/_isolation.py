@@ -8,11 +8,14 @@ a crash ends all of them. Only the library's thread uses it.
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import Protocol
+from typing import Literal, Protocol
 
 from ._background import until
 
 CONFIRM_WITHIN = 3.0  # how long a marked job waits for the broker to confirm the results of the jobs before it
+
+# Which other jobs the process has when the wait of a marked job ends. It must not start beside another marked one.
+Company = Literal["none", "ordinary", "marked"]
 
 
 class Participant(Protocol):
@@ -54,8 +57,11 @@ def request_turn() -> object:
 
 
 @asynccontextmanager
-async def isolated(turn: object, cancelled: Callable[[], bool]) -> AsyncIterator[None]:
-    """Runs the block when the process is idle or `cancelled` is true. The workers resume after the block."""
+async def isolated(turn: object, within: float, cancelled: Callable[[], bool]) -> AsyncIterator[Company]:
+    """Runs the block when the process is idle, `within` seconds have passed, or `cancelled` is true.
+
+    The workers resume after the block. The wait is limited because a handler may hang.
+    """
 
     def is_idle() -> bool:
         return _turns[0] is turn and not any(worker.is_busy() for worker in participants)
@@ -64,9 +70,14 @@ async def isolated(turn: object, cancelled: Callable[[], bool]) -> AsyncIterator
         return not any(worker.has_unconfirmed_results() for worker in participants)
 
     try:
-        await until(lambda: cancelled() or is_idle())
-        await until(lambda: cancelled() or is_confirmed(), CONFIRM_WITHIN)
-        yield
+        await until(lambda: cancelled() or is_idle(), within)
+        if cancelled() or _turns[0] is not turn:
+            yield "marked"
+        elif is_idle():
+            await until(lambda: cancelled() or is_confirmed(), CONFIRM_WITHIN)
+            yield "none"
+        else:
+            yield "ordinary"
     finally:
         if turn in _turns:  # a forked child has forgotten it
             _turns.remove(turn)

@@ -115,15 +115,22 @@ class Snooze(Exception):
         self.delay = _checked(delay)
 
 
+def _reason_of(error: BaseException) -> str:
+    try:
+        return str(error)[:MAX_REASON]
+    except Exception:  # a broken __str__ must not cost a job its answer
+        return text_of(error)
+
+
 def verdict_of(error: BaseException, traced: BaseException | None) -> Verdict:
     """Returns the verdict for an exception. The history gets the stack trace of `traced`."""
     if isinstance(error, Snooze):
         return Verdict("snooze", delay=duration("delay", error.delay))
     details = job_error_of(error, traced)
     if isinstance(error, RetryAfter):
-        return Verdict("nack", str(error)[:MAX_REASON], duration("delay", error.delay), error=details)
+        return Verdict("nack", _reason_of(error), duration("delay", error.delay), error=details)
     if isinstance(error, Reject):
-        return Verdict("reject", str(error)[:MAX_REASON], error=details)
+        return Verdict("reject", _reason_of(error), error=details)
     return Verdict("nack", text_of(error)[:MAX_REASON], error=details)
 
 

@@ -29,6 +29,8 @@ FRESH = 2.0
 FIRST_ANSWER = 3.0
 # Each reason needs a request of its own, and each open request a connection.
 MAX_OPEN_FAILURES = 8
+# After so many failed requests a nack leaves out its stack trace, which a proxy may be refusing.
+DETAILS_WITHIN = 10
 # Most handlers return within this time after a shutdown has begun, and need no extension that reports it.
 ANNOUNCE_AFTER = 0.2
 
@@ -93,6 +95,7 @@ class Lease:
         self.ran_too_long = False  # a handler that still has the job is then considered to hang
         # For a job that runs alone: how far the report of its start has come.
         self.start: Literal["unreported", "reporting", "confirmed"] = "unreported"
+        self.alone = False  # it starts as the only job of the process, so the broker counts a crash against it
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
 
     @property
@@ -167,6 +170,8 @@ class Leases:
         failures = 0
         while leases and (verdict := leases[0].verdict) and not self._closed:
             timeout = min(FIRST_ANSWER * (failures + 1), ATTEMPT)
+            if failures >= DETAILS_WITHIN:
+                verdict = verdict._replace(error=None)
             async with nullcontext() if verdict is ACK else self._open_failures:
                 errors = await self._post(leases, timeout=timeout, **verdict._asdict())
             for lease, error in zip(leases, errors, strict=True):
@@ -203,9 +208,10 @@ class Leases:
             if lease.outcomes and not lease.stop_reason:
                 lease.extend_at = min(lease.extend_at, soon)
 
-    def report_start(self, lease: Lease) -> None:
-        """Reports that a job which runs alone is about to start. It is repeated until `lease.start` is confirmed."""
+    def report_start(self, lease: Lease, alone: bool) -> None:
+        """Reports that a marked job is about to start. It is repeated until `lease.start` is confirmed."""
         lease.start = "reporting"
+        lease.alone = alone
         spawn(self.extend([lease]))
 
     async def extend(self, leases: list[Lease]) -> None:
@@ -218,8 +224,9 @@ class Leases:
             lease.extend_at = sent_at + min(lease.interval / 2, 1)
         visibility = duration("visibility", leases[0].visibility)
         shutting_down = (self.shutdown.is_set() and not started and all(lease.outcomes for lease in leases)) or None
+        alone = (started and leases[0].alone) or None
         errors = await self._post(
-            leases, "extend", skip, visibility=visibility, started=started, shutting_down=shutting_down
+            leases, "extend", skip, visibility=visibility, started=started, alone=alone, shutting_down=shutting_down
         )
         for lease, error in zip(leases, errors, strict=True):
             if not error:

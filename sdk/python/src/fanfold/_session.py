@@ -71,6 +71,8 @@ class Session:
         return stored
 
     async def job(self, name: str, group: str | None) -> JobInfo:
+        if not isinstance(name, str) or not name:
+            raise TypeError(f"name is {name!r}; it must be the name of a job, such as orders:0:17")
         query = "" if group is None else f"?group={quote(group, safe='')}"
         return job_info_of(await self.transport.call("GET", f"/v1/jobs/{quote(name, safe='')}{query}"))
 

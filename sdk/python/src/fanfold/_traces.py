@@ -1,6 +1,7 @@
 """Describes a handler's exception for the job's history."""
 
 import os
+import re
 import traceback
 
 from ._history import JobError
@@ -13,6 +14,8 @@ MAX_STACK_BYTES = 1500
 MAX_CAUSES = 4  # causes can form a circle
 MAX_CAUSE_BYTES = 200
 CUT_MARK = " […] "
+CUT_LINE = "  […]\n"
+UNDERLINE = re.compile(r"^ *[~^]+\n", re.MULTILINE)  # Python marks the expression below each line of code
 LIBRARY = os.path.dirname(__file__)
 
 
@@ -36,13 +39,14 @@ def _entries_of(error: BaseException, causes: int = MAX_CAUSES) -> list[str]:
 
 
 def _stack_of(error: BaseException) -> str:
-    """Returns the last frames, which are the closest to the place where the exception was raised."""
-    stack = ""
-    for entry in reversed(_entries_of(leaves_of(error)[0])):
-        longer = entry + stack
-        if stack and len(longer.encode(errors="replace")) > MAX_STACK_BYTES:
-            break
-        stack = longer
+    """Returns the handler's frame, and the last frames, which are the closest to where the exception was raised."""
+    entries = [UNDERLINE.sub("", entry) for entry in _entries_of(leaves_of(error)[0])]
+    stack = "".join(entries)
+    own = _entries_of(leaves_of(error)[0], causes=0)
+    head = UNDERLINE.sub("", own[0]) if own else ""
+    while len(entries) > 1 and len(stack.encode(errors="replace")) > MAX_STACK_BYTES:
+        del entries[0]
+        stack = "".join([CUT_LINE, *entries] if head in entries else [head, CUT_LINE, *entries])
     return _clip_middle(stack.rstrip(), MAX_STACK_BYTES)
 
 

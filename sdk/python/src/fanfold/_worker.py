@@ -13,7 +13,7 @@ from ._background import Mailbox, spawn, until
 from ._handlers import Call, Handlers
 from ._isolation import is_isolating, isolated, participants, request_turn
 from ._job import verdict_after_stop, verdict_of
-from ._leases import NOT_STARTED, Lease, Leases
+from ._leases import NOT_STARTED, Lease, Leases, Verdict
 from ._log import log
 from ._options import Decode, Flag
 from ._signals import signalled
@@ -25,6 +25,7 @@ TICK = 0.05
 LAST_ATTEMPT_PAUSE = 1.0  # the longest pause in taking after a last attempt was given back
 START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start them in this time
 STOP_WITHIN = 1.0  # how long a shutdown, or a job that runs alone, waits for handlers that were told to stop
+SIGNALS_APART = 0.25  # how much sooner than the worker a handler may notice the cause of a shutdown
 SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
 STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time after they were told to stop
 
@@ -294,16 +295,19 @@ class Worker:
             return self._must_stop() or lease.stop_reason is not None or all_handlers_hang
 
         log.warning("job %s may have crashed its earlier workers, so this process pauses to run it alone", lease.name)
-        async with isolated(turn, cancelled):
-            if not cancelled():
-                self._leases.report_start(lease)  # from this report on, the broker counts a crash against the job
+        async with isolated(turn, lease.taken["isolation_wait_ms"] / 1000, cancelled) as company:
+            if cancelled() or company == "marked" or len(self._running) + self._waiting >= self._concurrency:
+                self._give_back([lease])
+                return
+            self._leases.report_start(lease, alone=company == "none")
             await until(lambda: cancelled() or lease.start == "confirmed")
             if cancelled():
                 self._give_back([lease])
                 return
             call = Call([lease])
             self._launch(call)
-            await until(lambda: call not in self._running or _ignores_stop(lease))
+            if lease.alone:
+                await until(lambda: call not in self._running or _ignores_stop(lease))
 
     def _launch(self, call: Call) -> None:
         self._running.add(call)
@@ -323,8 +327,17 @@ class Worker:
             attempts.remove(lease)
             if not attempts:
                 del self._runs[lease.name]
-            self._leases.answer(lease, call.verdicts.get(lease, NOT_STARTED))
+            verdict = call.verdicts.get(lease, NOT_STARTED)
+            if lease in call.cut_short:
+                spawn(self._fail_unless_shutdown(lease, verdict))
+            else:
+                self._leases.answer(lease, verdict)
         self._running.discard(call)
         self._freed.set()
         if self._takes.polling:
             asyncio.get_running_loop().call_soon(self._leases.flush)
+
+    async def _fail_unless_shutdown(self, lease: Lease, failure: Verdict) -> None:
+        """Interrupts a job whose handler was cancelled or lost a child process, if a shutdown is the cause."""
+        await until(self._must_stop, SIGNALS_APART)
+        self._leases.answer(lease, failure._replace(interrupted=True) if self._stopping else failure)

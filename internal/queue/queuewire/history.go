@@ -80,11 +80,11 @@ func (h *History) trimOne() bool {
 	return false
 }
 
-// dropOne omits the oldest snooze, or else the oldest attempt. A job may be snoozed any number of times, and that must
-// not push its errors out.
+// dropOne omits the oldest attempt that did not count, or else the oldest one. A job may be snoozed or interrupted very
+// often, and that must not push its errors out.
 func (h *History) dropOne() {
 	older := h.Attempts[:len(h.Attempts)-1]
-	i := max(0, slices.IndexFunc(older, func(a Attempt) bool { return a.Outcome == OutcomeSnoozed }))
+	i := max(0, slices.IndexFunc(older, func(a Attempt) bool { return !a.Counted }))
 	h.Attempts = slices.Delete(h.Attempts, i, i+1)
 	h.Omitted++
 }

@@ -57,7 +57,7 @@ func TestFullHistoryKeepsTheNewestAttemptWhole(t *testing.T) {
 }
 
 func TestSnoozesDoNotPushErrorsOut(t *testing.T) {
-	h := History{Attempts: []Attempt{{Outcome: OutcomeFailed}}}
+	h := History{Attempts: []Attempt{{Outcome: OutcomeFailed, Counted: true}}}
 	h.Attempts = append(h.Attempts, slices.Repeat([]Attempt{{Outcome: OutcomeSnoozed}}, 99)...)
 	h, _ = h.Pack().Unpack()
 	if len(h.Attempts) != MaxAttempts || h.Omitted != 100-MaxAttempts || h.Attempts[0].Outcome != OutcomeFailed {

@@ -141,3 +141,19 @@ func TestManyKillsInShutdownsLeadToIsolation(t *testing.T) {
 		t.Errorf("the workers wait for %v", waits)
 	}
 }
+
+func TestSnoozesBetweenCrashesDoNotPreventIsolation(t *testing.T) {
+	f := newFailing(t, Config{DeliveryLimit: 3, RecordsAttempts: true}, 1)
+	crashes := 0
+	for ; f.takeAll("a")[0].Losses == 0; crashes++ {
+		f.p.Leave(f.now, "a")
+		f.takeAll("b")
+		if _, err := f.p.Acknowledge(f.now, "b", []Acknowledgement{{Types: []Type{Snooze}}}, nil); err != nil {
+			t.Fatal(err)
+		}
+		f.now = f.now.Add(time.Second)
+	}
+	if crashes != interruptionsOfFailure+1 {
+		t.Errorf("the record runs alone after %d crashes", crashes)
+	}
+}

@@ -60,7 +60,7 @@ func (p *Partition) forgives(r *run) bool { return p.isolates(&r.owner.worker) &
 
 func (p *Partition) noteLosses(r *run, change lossChange) {
 	switch {
-	case change == clearLosses:
+	case change == clearLosses, change == clearFewLosses && r.interruptions < interruptionsOfFailure:
 		r.losses = 0
 	case change == addLoss && p.cfg.RecordsAttempts:
 		r.losses = min(r.losses+1, mostLosses)

@@ -47,6 +47,9 @@ const (
 	keepLosses  lossChange = iota // the attempt proves nothing
 	addLoss                       // the record may have crashed its worker
 	clearLosses                   // a worker has survived the record
+	// clearFewLosses is clearLosses until the record has had several uncounted deliveries. A handler that snoozes while
+	// the lock of its crashed predecessor lasts would otherwise never lose two workers in a row.
+	clearFewLosses
 )
 
 var rules = [...]rule{
@@ -57,7 +60,7 @@ var rules = [...]rule{
 	queuewire.OutcomeTimedOut:    {limit: deliveryLimit, backoff: true, losses: clearLosses},
 	queuewire.OutcomeWorkerLost:  {limit: deliveryLimit, backoff: true, losses: addLoss},
 	queuewire.OutcomeInterrupted: {limit: interruptionLimit, backoff: true},
-	queuewire.OutcomeSnoozed:     {limit: noLimit, losses: clearLosses},
+	queuewire.OutcomeSnoozed:     {limit: noLimit, losses: clearFewLosses},
 	queuewire.OutcomeNotStarted:  {limit: noLimit},
 }
 

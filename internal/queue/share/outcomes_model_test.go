@@ -38,7 +38,7 @@ func (m *model) account(offset int64, outcome queuewire.Outcome, counted bool) {
 	r.past = append(slices.Clip(r.past), queuewire.Attempt{Outcome: outcome, Counted: counted})
 	if outcome == queuewire.OutcomeWorkerLost {
 		r.losses++
-	} else if outcome != queuewire.OutcomeInterrupted {
+	} else if counted || outcome == queuewire.OutcomeSnoozed && r.interruptions < interruptionsOfFailure {
 		r.losses = 0
 	}
 }

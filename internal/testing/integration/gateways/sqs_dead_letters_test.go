@@ -234,10 +234,11 @@ func TestAMoveTaskPushesNoMessageOut(t *testing.T) {
 func TestMoveTaskKeepsTheHistory(t *testing.T) {
 	withSQS(t, 3, func(c *sqsClient) {
 		dlq := c.create("dlq")
-		c.create("one", "RedrivePolicy", redrive(dlq, 1)).fill(1)
+		c.create("one", "RedrivePolicy", redrive(dlq, 1)).fill(10)
 		dlq.move("").has()
 		c.pass(time.Second)
-		moved, err := c.queues.Job(c.t.Context(), queueapi.Itself("test"), queuewire.JobCall{Name: queuewire.JobName{Topic: "one", Offset: 1}, Group: "one"})
+		firstMoved := queuewire.JobName{Topic: "one", Offset: 10}
+		moved, err := c.queues.Job(c.t.Context(), queueapi.Itself("test"), queuewire.JobCall{Name: firstMoved, Group: "one"})
 		if err != nil || moved.History == nil || !moved.History.Attempts[0].Redriven {
 			c.t.Errorf("the moved job is %+v, %v", moved, err)
 		}

@@ -164,6 +164,7 @@ type answer struct {
 	Ready, Locked, Delayed *int // nil: not known now
 	Messages               []record
 	History                queuewire.History
+	Until                  int64 // the end of a running job's lock, in Unix milliseconds
 }
 
 type record struct {

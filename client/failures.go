@@ -70,9 +70,12 @@ func typeOf(err error) string {
 	return name
 }
 
-// stackOf returns what an error prints with %+v beyond its text. By the convention of github.com/pkg/errors, that is
-// its stack trace.
+// stackOf returns the stack trace that an error names, or else what it prints with %+v beyond its text. By the
+// convention of github.com/pkg/errors, that is its stack trace.
 func stackOf(err error) string {
+	if named, ok := any(err).(interface{ ErrorStack() string }); ok {
+		return trimStack(named.ErrorStack())
+	}
 	if _, formats := any(err).(fmt.Formatter); !formats {
 		return ""
 	}

@@ -22,6 +22,12 @@ func (e stackError) Format(f fmt.State, _ rune) {
 	}
 }
 
+// outputError names its stack trace, which need not have frames.
+type outputError struct{}
+
+func (outputError) Error() string      { return "exit status 1" }
+func (outputError) ErrorStack() string { return "line 1\nline 2\n" }
+
 func TestErrorsInTheHistory(t *testing.T) {
 	t.Parallel()
 	const frame = "main.send\n\tmain.go:7"
@@ -31,6 +37,7 @@ func TestErrorsInTheHistory(t *testing.T) {
 		want queuewire.JobError // zero: the reason says everything
 	}{
 		{errors.New("plain"), queuewire.JobError{}},
+		{Reject(outputError{}), queuewire.JobError{Type: "client.outputError", Message: "exit status 1", Stack: "line 1\nline 2"}},
 		{Reject(fmt.Errorf("load: %w", missing)), queuewire.JobError{Type: "*fs.PathError", Message: "load: open a: file does not exist"}},
 		{
 			fmt.Errorf("send: %w", stackError{frame + "\n" + ownFrames + "(*Client).handle\n\tsubscribe.go:1"}),

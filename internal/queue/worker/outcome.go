@@ -3,7 +3,6 @@ package worker
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/fanfold/fanfold/client"
@@ -45,13 +44,8 @@ func (e commandError) ErrorType() string {
 	return e.outcome.exit
 }
 
-// Format adds the end of the standard error for %+v, which the client library reports as the stack trace.
-func (e commandError) Format(f fmt.State, _ rune) {
-	fmt.Fprint(f, e.Error())
-	if f.Flag('+') {
-		fmt.Fprint(f, "\n", e.outcome.stderr)
-	}
-}
+// ErrorStack returns the end of the standard error, which the client library reports as the stack trace.
+func (e commandError) ErrorStack() string { return e.outcome.stderr }
 
 // outcomeOf turns the end of a command into the outcome of its job. Only a failure of the job itself
 // can reject it: a job is nacked if its command could not be run.

@@ -8,16 +8,13 @@ import (
 	"github.com/fanfold/fanfold/client"
 )
 
+// No release is compiled with this file.
 func init() {
-	others := newer
-	newer = func(ctx context.Context, c *client.Client, name, queue string) (bool, error) {
-		switch name {
-		case "Interrupt":
-			return true, endAttempt(ctx, c, queue, (*client.Message).Interrupt)
-		case "Fail":
-			return true, endAttempt(ctx, c, queue, func(m *client.Message) { m.Fail(errors.New("no such customer")) })
-		}
-		return others(ctx, c, name, queue)
+	interrupt = func(ctx context.Context, c *client.Client, queue string) error {
+		return endAttempt(ctx, c, queue, (*client.Message).Interrupt)
+	}
+	fail = func(ctx context.Context, c *client.Client, queue string) error {
+		return endAttempt(ctx, c, queue, func(m *client.Message) { m.Fail(errors.New("no such customer")) })
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 // proctest.GatewaysRelease is compiled without this file. The last release is compiled with it, so it may use only what that has.
 func init() { newer = callJobs }
 
-// publishTwice is set by duplicates.go.
-var publishTwice func(ctx context.Context, c *client.Client, queue string) error
+// These are set by duplicates.go and attempts.go.
+var publishTwice, interrupt, fail func(ctx context.Context, c *client.Client, queue string) error
 
 // callJobs acts on the first job of the queue. ok is false if there is no such case.
 func callJobs(ctx context.Context, c *client.Client, name, queue string) (ok bool, err error) {
@@ -23,6 +23,10 @@ func callJobs(ctx context.Context, c *client.Client, name, queue string) (ok boo
 		return true, show(c.PublishJob(ctx, client.Message{Topic: queue, Value: []byte("hello-job")}))
 	case "PublishJobs":
 		return true, publishTwice(ctx, c, queue)
+	case "Interrupt":
+		return true, interrupt(ctx, c, queue)
+	case "Fail":
+		return true, fail(ctx, c, queue)
 	case "Schedules":
 		return true, callSchedules(ctx, c.Schedules(), queue)
 	case "Find":

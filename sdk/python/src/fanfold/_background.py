@@ -66,6 +66,11 @@ def submit(work: Coroutine[Any, Any, T]) -> Future[T]:
     return asyncio.run_coroutine_threadsafe(work, loop())
 
 
+def call(work: Coroutine[Any, Any, T], timeout: float) -> T:
+    """Runs work that ends by itself within `timeout`, and returns its result."""
+    return submit(work).result(timeout + 1)
+
+
 def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Starts a task on the running loop, and keeps it until it ends."""
     task = asyncio.create_task(work)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import ssl
 import threading
 import weakref
@@ -52,7 +53,8 @@ class _Client:
         urls: str | Iterable[str] = "http://localhost:9094",
         *,
         user: str | None = None,
-        password: str | None = None,
+        password: str | Callable[[], str] | None = None,
+        password_file: str | os.PathLike[str] | None = None,
         token: str | Callable[[], str] | None = None,
         tls: ssl.SSLContext | None = None,
         timeout: Duration = 30,
@@ -62,13 +64,23 @@ class _Client:
 
         Args:
             urls: The HTTP ports of some nodes.
+            password: A function is called again after the broker has refused its result.
+            password_file: A file with the password. It is read again after the broker has refused the password.
             token: A bearer token. A function is called for each request, so it should cache its token.
             tls: For https: the authorities to trust, and a certificate to log in with.
             timeout: How long a call keeps trying. Workers never give up.
             traceparent: Returns the caller's W3C trace context, which becomes a header of each published job.
         """
         addresses = [urls] if isinstance(urls, str) else list(urls)
-        self._config = Config(addresses, user, password, token, tls, seconds("timeout", timeout))
+        self._config = Config(
+            urls=addresses,
+            user=user,
+            password=password,
+            password_file=password_file,
+            token=token,
+            tls=tls,
+            timeout=seconds("timeout", timeout),
+        )
         self._traceparent = traceparent or (lambda: None)
         self._sessions: dict[asyncio.AbstractEventLoop, Session] = {}
 
@@ -105,7 +117,7 @@ class Fanfold(_Client):
 
     def declare(self, topic: str, *, group: str | None = None, **settings: Unpack[QueueOptions]) -> None:
         """Creates a queue, or changes the given settings. Each group is a queue that gets all jobs of the topic."""
-        submit(self._session.declare(topic, group, settings)).result()
+        self._call(self._session.declare(topic, group, settings))
 
     def publish(self, topic: str, data: object, **options: Unpack[PublishOptions]) -> Published:
         """Stores a job: a str as text, bytes as they are, and anything else as JSON.
@@ -113,11 +125,11 @@ class Fanfold(_Client):
         After a FanfoldError with the code "uncertain" the job may be stored. After any other it is not.
         """
         [message] = self._encode([Message(data, **options)])
-        return submit(self._session.publish(topic, message)).result()
+        return self._call(self._session.publish(topic, message))
 
     def publish_batch(self, topic: str, messages: Iterable[Message]) -> list[Published]:
         """Stores any number of jobs. Each can fail alone, and a BatchError then says which ones did."""
-        return submit(self._session.publish_batch(topic, self._encode(messages))).result()
+        return self._call(self._session.publish_batch(topic, self._encode(messages)))
 
     def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
         """Runs a plain or async handler for each job. A return is an ack, and an exception is a nack.
@@ -135,15 +147,15 @@ class Fanfold(_Client):
 
     def job(self, name: str, *, group: str | None = None) -> JobInfo:
         """Looks a job up by its name, such as orders:0:17, and returns its state and its recent attempts."""
-        return submit(self._session.job(name, group)).result()
+        return self._call(self._session.job(name, group))
 
     def depth(self, topic: str, *, group: str | None = None) -> Depth:
         """Counts the jobs of a queue."""
-        return submit(self._session.depth(topic, group)).result()
+        return self._call(self._session.depth(topic, group))
 
     def advice(self, topic: str, *, group: str | None = None) -> Advice:
         """Says how many workers to run."""
-        return submit(self._session.advice(topic, group)).result()
+        return self._call(self._session.advice(topic, group))
 
     def close(self) -> None:
         """Shuts the workers down, waits for them and for open publishes, and closes the connections."""
@@ -154,6 +166,9 @@ class Fanfold(_Client):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _call(self, work: Coroutine[Any, Any, T]) -> T:
+        return _background.call(work, self._config.timeout)
 
     def _work(
         self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions

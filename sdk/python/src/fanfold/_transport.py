@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import os
 import random
 import re
 import ssl
@@ -33,7 +34,8 @@ async def backoff(failures: int) -> None:
 class Config:
     urls: list[str]
     user: str | None
-    password: str | None
+    password: str | Callable[[], str] | None
+    password_file: str | os.PathLike[str] | None
     token: str | Callable[[], str] | None
     tls: ssl.SSLContext | None
     timeout: float

@@ -209,14 +209,17 @@ export class Transport {
     }
   }
 
-  /** Makes a call that is safe to repeat, until it succeeds or the time is over. */
-  async call<T>(method: string, path: string, body?: string): Promise<T> {
+  /**
+   * Repeats a request until it succeeds or the time is over.
+   * A request that is not `repeatable` is sent again only if it surely was not carried out.
+   */
+  async call<T>(method: string, path: string, body?: string, { repeatable = true } = {}): Promise<T> {
     const deadline = performance.now() + this.timeoutMs;
     for (let failures = 0; ; failures++) {
       const timeoutMs = Math.min(ATTEMPT_MS, deadline - performance.now());
-      const answer = await this.send<T>(method, path, { body, timeoutMs });
+      const answer = await this.send<T>(method, path, { body, timeoutMs, withoutItems: true });
       if (!(answer instanceof FanfoldError)) return answer;
-      if (!answer.temporary) throw answer;
+      if (!answer.temporary || (answer.code === "uncertain" && !repeatable)) throw answer;
       this.warnSeldom(`${answer.message}; trying again`);
       await backoff(failures);
       if (performance.now() >= deadline) throw answer;

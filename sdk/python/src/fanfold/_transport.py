@@ -191,15 +191,18 @@ class Transport:
             error.temporary = monotonic() - self._token_refused_at < self.config.timeout
         return error
 
-    async def call(self, method: str, path: str, body: str = "") -> Json:
-        """Makes a call that is safe to repeat, until it succeeds or the time is over."""
+    async def call(self, method: str, path: str, body: str = "", *, repeatable: bool = True) -> Json:
+        """Repeats a request until it succeeds or the time is over.
+
+        A request that is not `repeatable` is sent again only if it surely was not carried out.
+        """
         deadline = monotonic() + self.config.timeout
         failures = 0
         while True:
             answer = await self.send(method, path, body, timeout=min(ATTEMPT, deadline - monotonic()))
             if not isinstance(answer, FanfoldError):
                 return answer
-            if not answer.temporary:
+            if not answer.temporary or (answer.code == "uncertain" and not repeatable):
                 raise answer
             self.warn_seldom(f"{answer}; trying again")
             await backoff(failures)

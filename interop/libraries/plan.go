@@ -9,6 +9,9 @@ type Plan struct {
 	Password string   `json:"password,omitempty"`
 	Token    string   `json:"token,omitempty"`
 
+	// PasswordFile names a file with the password, in place of Password. Only Python and TypeScript have this option.
+	PasswordFile string `json:"password_file,omitempty"`
+
 	Verb        Verb      `json:"verb"`
 	Queue       string    `json:"queue"`
 	Group       string    `json:"group,omitempty"`
@@ -19,6 +22,17 @@ type Plan struct {
 	Gate        string    `json:"gate,omitempty"`     // a file, which ends a Stream when it exists
 	Database    string    `json:"database,omitempty"` // a URL
 	Table       string    `json:"table,omitempty"`
+
+	// IfDeleted is the option of Declare: "refuse", "rerun" or empty. Go always refuses, and ignores the field.
+	IfDeleted string `json:"if_deleted,omitempty"`
+	// Middleware makes Work wrap its handler in two middlewares, "outer" and then "inner". For a Task, each one
+	// prints "middleware TASK enter WHICH", calls the next, and prints "middleware TASK leave WHICH ok" or
+	// "middleware TASK leave WHICH failed". It then passes the result on, except as Task.Middleware says.
+	Middleware bool `json:"middleware,omitempty"`
+	// Target is the topic to which Forward publishes.
+	Target string `json:"target,omitempty"`
+	// Steps are the calls that Manage makes.
+	Steps []Step `json:"steps,omitempty"`
 }
 
 // Verb is the kind of a Plan.
@@ -40,6 +54,47 @@ const (
 	Work Verb = "work"
 	// WorkBatches handles up to ten together, and prints "batch SIZE" first.
 	WorkBatches Verb = "work-batches"
+	// Inspect handles jobs with any value until SIGTERM. For each it prints "job KEY KIND 0xHEX id=ID". HEX is the
+	// job's raw value, and ID is its id; either may be empty. KIND is the type of the decoded data: text, bytes, or
+	// json for anything else. Go does not decode the value here, and prints the kind raw.
+	Inspect Verb = "inspect"
+	// Forward handles jobs with any value until SIGTERM. For each it publishes the text "forwarded" to Target, with the
+	// job's key, the job's headers passed on as a whole, and no id. It then prints "forwarded KEY".
+	Forward Verb = "forward"
+	// Manage makes the calls in Steps, in order. The first error ends the driver.
+	Manage Verb = "manage"
+)
+
+// Step is one call of Manage.
+type Step struct {
+	Call Call   `json:"call"`
+	Name string `json:"name"` // of a schedule, or of a job such as orders:0:17
+
+	Cron    string `json:"cron,omitempty"`    // for PutSchedule
+	Task    *Task  `json:"task,omitempty"`    // for PutSchedule: the job's data, as JSON
+	Running bool   `json:"running,omitempty"` // for CancelJob: also cancel a job that a worker has
+}
+
+// Call is the kind of a Step. A call prints nothing unless its comment says so.
+type Call string
+
+const (
+	// PutSchedule creates or updates a schedule that publishes to the plan's Queue, in the zone Europe/Berlin.
+	PutSchedule Call = "put-schedule"
+	// DescribeSchedule prints "schedule NAME TOPIC ZONE paused=BOOL CRON".
+	DescribeSchedule Call = "describe-schedule"
+	// ListSchedules reads all pages, and prints "listed NAME" for each schedule whose topic is the plan's Queue.
+	ListSchedules  Call = "list-schedules"
+	PauseSchedule  Call = "pause-schedule"
+	ResumeSchedule Call = "resume-schedule"
+	RunSchedule    Call = "run-schedule"
+	DeleteSchedule Call = "delete-schedule"
+	// JobStatus prints "status NAME STATE", with the state as the HTTP API spells it. Like the two calls below,
+	// it refers to the group that has the name of the plan's Queue.
+	JobStatus Call = "job-status"
+	CancelJob Call = "cancel-job"
+	// RetryJob delivers a dead job again.
+	RetryJob Call = "retry-job"
 )
 
 // Message has one of Task, Text and Bytes.
@@ -66,6 +121,11 @@ type Task struct {
 
 	Failures    int `json:"failures,omitempty"`
 	SleepMillis int `json:"sleep_ms,omitempty"`
+
+	// Middleware changes what the inner middleware of Plan.Middleware does. With "forgive" it succeeds although the
+	// handler has failed. With "reject" it prints its enter line, and then rejects the job with the reason
+	// "not allowed", without calling the handler or printing a leave line.
+	Middleware string `json:"middleware,omitempty"`
 }
 
 // Action is what a handler does with a Task.

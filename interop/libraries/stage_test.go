@@ -84,9 +84,11 @@ func (s *stage) drive(plan Plan) *proctest.Process {
 	plan.Queue = s.queue
 	plan.Concurrency = max(plan.Concurrency, 1)
 	if plan.Token == "" {
-		users := map[Verb]string{Declare: admin, Work: worker, WorkBatches: worker}
+		users := map[Verb]string{Declare: admin, Work: worker, WorkBatches: worker, Inspect: worker, Forward: admin, Manage: admin}
 		plan.User = cmp.Or(plan.User, users[plan.Verb], publisher)
-		plan.Password = cmp.Or(plan.Password, s.cluster.password)
+		if plan.PasswordFile == "" {
+			plan.Password = cmp.Or(plan.Password, s.cluster.password)
+		}
 	}
 	return start(s.T, append(slices.Clone(s.library.argv), s.json(plan)))
 }

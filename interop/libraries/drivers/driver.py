@@ -46,7 +46,7 @@ def say(*words: object) -> None:
 
 
 def connection() -> dict[str, Any]:
-    login = {name: PLAN.get(name) for name in ("user", "password", "token")}
+    login = {name: PLAN.get(name) for name in ("user", "password", "password_file", "token")}
     tls = ssl.create_default_context(cafile=PLAN["ca"])
     return {"tls": tls, "traceparent": lambda: PLAN.get("traceparent"), **login}
 

@@ -1,7 +1,8 @@
 import { types } from "node:util";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, checkOptions, refuseUnknown } from "./errors.js";
 import { jobInfoOf, type JobInfo, type ShownJob } from "./history.js";
-import { BatchError, Outbox, encode, type Message, type Published, type PublishOptions } from "./publisher.js";
+import { checkEncode, encodeMessage, type Defaults, type Encode, type Message, type PublishOptions } from "./message.js";
+import { BatchError, Outbox, type Published } from "./publisher.js";
 import { onShutdown } from "./signals.js";
 import { callFromFanfold } from "./traces.js";
 import { Transport, type Connection } from "./transport.js";
@@ -11,6 +12,8 @@ import { BadHandler, Worker, type BatchHandler, type BatchOptions, type Handler,
 export interface Config extends Connection {
   /** Returns the caller's W3C trace context. It becomes the header traceparent of each published job. */
   traceparent?: () => string | undefined;
+  /** Converts the data of each published job, unless the call has this option too. */
+  encode?: Encode | undefined;
 }
 
 /** The settings of `fanfold queue create`, whose --help explains them. Times are milliseconds. */
@@ -84,13 +87,15 @@ function checkHandler(handler: unknown): void {
 export class Fanfold {
   readonly #transport: Transport;
   readonly #traceparent: Config["traceparent"];
+  readonly #encode: Encode | undefined;
   readonly #outboxes = new Map<string, Outbox>();
   readonly #workers = new Map<Pick<Worker<unknown>, "stop" | "isCaller">, Promise<void>>();
 
   constructor(config: Config = {}) {
-    const { traceparent, ...connection } = checkOptions(config);
+    const { traceparent, encode, ...connection } = checkOptions(config);
     this.#transport = new Transport(connection);
     this.#traceparent = traceparent;
+    this.#encode = checkEncode(encode);
   }
 
   /** Creates a queue, or changes the settings that the options name. It is safe at each start. */
@@ -110,17 +115,19 @@ export class Fanfold {
    * Stores a job: a string as text, a Uint8Array as bytes, and anything else as JSON.
    * After a FanfoldError with the code `uncertain` the job may be stored. After any other it is not.
    */
-  async publish<T>(topic: string, data: T, options: PublishOptions = {}): Promise<Published> {
-    const message = encode({ ...checkOptions(options), data }, this.#traceparent?.());
+  async publish<T>(topic: string, data: T, options: PublishOptions<T> = {}): Promise<Published> {
+    const message = encodeMessage({ ...checkOptions(options), data }, this.#defaults());
     const result = await this.#outbox(topic).add(message);
     if (result instanceof FanfoldError) throw result;
     return result;
   }
 
   /** Stores any number of jobs. Each can fail alone, and a BatchError then says which ones did. */
-  async publishBatch(topic: string, messages: Message[]): Promise<Published[]> {
-    const traceparent = this.#traceparent?.();
-    const encoded = messages.map((message) => encode(message, traceparent));
+  async publishBatch(topic: string, messages: Message[], options: Pick<PublishOptions, "encode"> = {}): Promise<Published[]> {
+    const { encode, ...rest } = checkOptions(options);
+    refuseUnknown(rest);
+    const defaults = this.#defaults(encode);
+    const encoded = messages.map((message) => encodeMessage(message, defaults));
     const results = await Promise.all(encoded.map((message) => this.#outbox(topic).add(message)));
     if (results.some((result) => result instanceof FanfoldError)) throw new BatchError(results);
     return results as Published[];
@@ -207,6 +214,10 @@ export class Fanfold {
     const { group, ...rest } = checkOptions(options);
     refuseUnknown(rest);
     return this.#transport.call("GET", queuePath(topic, group));
+  }
+
+  #defaults(encode = this.#encode): Defaults {
+    return { traceparent: this.#traceparent?.(), encode };
   }
 
   #outbox(topic: string): Outbox {

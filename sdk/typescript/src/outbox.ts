@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 import { checkInteger, checkOptions, refuseUnknown } from "./errors.js";
-import { contentOf, type PublishOptions } from "./publisher.js";
+import { contentOf, type PublishOptions } from "./message.js";
 import { bytesOf, duration } from "./wire.js";
 
 /** A connection on which a transaction has begun, such as a Client or PoolClient of the package pg. */
@@ -10,7 +10,7 @@ export interface Transaction {
   query(text: string, values: unknown[]): PromiseLike<unknown>;
 }
 
-export interface PublishTxOptions extends PublishOptions {
+export interface PublishTxOptions<T = any> extends PublishOptions<T> {
   /** NAME or SCHEMA.NAME. The default is fanfold_outbox. */
   table?: string | undefined;
 }
@@ -24,8 +24,8 @@ const DAY_MS = 24 * 3600 * 1000;
  * Writes a job into the outbox, in the caller's transaction, and returns its id. If that commits, `fanfold outbox relay`
  * publishes the job at least once; otherwise never. The data and the options are those of publish. It talks to no broker.
  */
-export async function publishTx<T>(tx: Transaction, topic: string, data: T, options: PublishTxOptions = {}): Promise<string> {
-  const { table = "fanfold_outbox", key, id, delay, priority, ttl, headers, ...rest } = checkOptions(options);
+export async function publishTx<T>(tx: Transaction, topic: string, data: T, options: PublishTxOptions<T> = {}): Promise<string> {
+  const { table = "fanfold_outbox", key, id, delay, priority, ttl, headers, encode, ...rest } = checkOptions(options);
   refuseUnknown(rest);
   if (typeof tx?.query !== "function" || "idleCount" in tx) {
     throw new TypeError("publishTx needs the client of a transaction, with pg's query(text, values), and not a pool");
@@ -33,7 +33,7 @@ export async function publishTx<T>(tx: Transaction, topic: string, data: T, opti
   if (!TABLE.test(table)) throw new TypeError(`the table is ${inspect(table)}; it must be NAME or SCHEMA.NAME, of a-z, 0-9 and _`);
   if (!TOPIC.test(checkString("the topic", topic))) throw new TypeError(`the topic is ${inspect(topic)}, which is no valid name`);
 
-  const [value, all] = contentOf(data, headers, undefined);
+  const [value, all] = contentOf({ data, key, id, headers, encode }, {});
   const jobId = checkString("id", id ?? all["fanfold.id"] ?? all.ce_id ?? randomUUID());
   if (jobId === "") throw new TypeError("id is empty; it must be at least one character");
   const eventId = checkString("the header ce_id", all.ce_id || jobId);
@@ -92,6 +92,5 @@ function textOrBytes(data: string | Buffer | null): [string | null, Buffer | nul
 
 function headerOf(key: string, text: unknown): object {
   const [value, bytes] = textOrBytes(checkString(`the header ${key}`, text));
-  // Through UTF-8, because PostgreSQL refuses JSON with half of a surrogate pair.
-  return bytes ? { key, value: bytes.toString("base64"), value_encoding: "base64" } : { key, value: Buffer.from(value ?? "").toString() };
+  return bytes ? { key, value: bytes.toString("base64"), value_encoding: "base64" } : { key, value };
 }

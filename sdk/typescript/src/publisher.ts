@@ -1,27 +1,9 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { FanfoldError, refuseUnknown } from "./errors.js";
+import { FanfoldError } from "./errors.js";
+import type { Encoded } from "./message.js";
 import { backoff, setPatientTimeout } from "./timers.js";
 import type { Transport } from "./transport.js";
-import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, type Result, type Value } from "./wire.js";
-
-export interface PublishOptions {
-  /** Chooses the partition. A queue may also keep order, or have limits, by key. */
-  key?: string | undefined;
-  /** A queue with `dedupWindow` makes one job for each id. */
-  id?: string | undefined;
-  /** Milliseconds before the job is delivered. */
-  delay?: number | undefined;
-  /** From 0 to 255, the highest first. The queue needs `priorities`. */
-  priority?: number | undefined;
-  /** Milliseconds that the job may wait. The queue needs `ttlHeaders`. */
-  ttl?: number | undefined;
-  headers?: Record<string, string> | undefined;
-}
-
-export interface Message extends PublishOptions {
-  /** A string is sent as text, a Uint8Array as bytes, and anything else as JSON. */
-  data: unknown;
-}
+import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, type Result } from "./wire.js";
 
 export interface Published {
   /** The job's name, such as orders:0:17. */
@@ -41,56 +23,6 @@ export class BatchError extends FanfoldError {
     const failed = results.filter((result) => result instanceof FanfoldError);
     super("batch", `${failed.length} of ${results.length} messages have failed; the first: ${failed[0]?.message}`);
   }
-}
-
-/** JSON writes these as {}. */
-function refuseOpaque(key: string, value: unknown): unknown {
-  const type = [Promise, Map, Set, Blob, Error, RegExp, ArrayBuffer].find((opaque) => value instanceof opaque);
-  if (type) throw new TypeError(`${key ? `the field "${key}"` : "the data"} is of the type ${type.name}, which JSON cannot hold`);
-  return value;
-}
-
-function valueOf(data: unknown): [contentType: string, Value] {
-  if (typeof data === "string") return ["text/plain", { value: data }];
-  if (data instanceof ArrayBuffer) return valueOf(new Uint8Array(data));
-  if (ArrayBuffer.isView(data)) {
-    const value = Buffer.from(data.buffer, data.byteOffset, data.byteLength).toString("base64");
-    return ["application/octet-stream", { value, value_encoding: "base64" }];
-  }
-  const value = JSON.stringify(data);
-  if (value === undefined) throw new TypeError(`the data is of the type ${typeof data}, which JSON cannot hold`);
-  if (value.includes("{}")) JSON.stringify(data, refuseOpaque);
-  return ["application/json", { value }];
-}
-
-/** Returns a job's value, and all its headers. */
-export function contentOf(data: unknown, headers: PublishOptions["headers"], traceparent: string | undefined): [Value, Record<string, string>] {
-  const [contentType, value] = valueOf(data);
-  const all: Record<string, string> = { "content-type": contentType, ...(traceparent && { traceparent }) };
-  for (const [name, text] of Object.entries(headers ?? {})) all[name.replace(/^content-type$/i, "content-type")] = text;
-  return [value, all];
-}
-
-interface Encoded {
-  json: string;
-  key: string | undefined;
-  hasId: boolean;
-}
-
-export function encode(message: Message, traceparent: string | undefined): Encoded {
-  const { data, key, id, delay, priority, ttl, headers, ...rest } = message;
-  refuseUnknown(rest);
-  const [value, all] = contentOf(data, headers, traceparent);
-  const json = JSON.stringify({
-    key,
-    id,
-    priority,
-    delay: duration("delay", delay && delay < 0 ? 0 : delay), // a time that has just passed means now
-    ttl: duration("ttl", ttl),
-    headers: Object.entries(all).map(([name, text]) => ({ key: name, value: text })),
-    ...value,
-  });
-  return { json, key, hasId: Boolean(id) };
 }
 
 /** A message whose caller waits. */
@@ -114,8 +46,8 @@ interface Stored extends Result {
   warning?: string;
 }
 
-/** A character takes at most three bytes, and a body may have 4 MiB. */
-const MAX_CHARACTERS = 1 << 20;
+/** The limit of a request with several messages. */
+const MAX_BYTES = 1 << 20;
 /** After this time a request no longer holds up the messages with other keys. */
 const SLOW_MS = 1000;
 const MAX_REQUESTS = 16;
@@ -143,10 +75,10 @@ export class Outbox {
     this.done = this.#run(ended);
   }
 
-  add({ json, key, hasId }: Encoded): Promise<Published | FanfoldError> {
+  add({ json, size, key, hasId }: Encoded): Promise<Published | FanfoldError> {
     return new Promise((resolve) => {
       const timer = setPatientTimeout(() => this.#expire(message), this.transport.timeoutMs);
-      const message: Pending = { json, key, hasId, since: performance.now(), timer, resolve };
+      const message: Pending = { json, size, key, hasId, since: performance.now(), timer, resolve };
       this.#pending.add(message);
       if (!this.#busy.has(key)) this.#onChange();
     });
@@ -185,13 +117,13 @@ export class Outbox {
 
   #nextBatch(): Pending[] {
     const batch: Pending[] = [];
-    let characters = 0;
+    let size = 0;
     for (const message of this.#pending) {
       const first = batch[0];
       if (this.#busy.has(message.key)) continue;
       if (first && this.#failing.has(first.key) !== this.#failing.has(message.key)) continue;
-      characters += message.json.length;
-      const full = batch.length === MAX_BATCH || characters > MAX_CHARACTERS;
+      size += message.size;
+      const full = batch.length === MAX_BATCH || size > MAX_BYTES;
       if (first && (full || first.alone || Boolean(first.doubt) !== Boolean(message.doubt))) break;
       batch.push(message);
     }

@@ -16,8 +16,9 @@ from ._background import submit
 from ._handlers import is_async
 from ._history import JobInfo
 from ._job import Job
-from ._options import PublishOptions, QueueOptions, SubscribeOptions
-from ._publisher import Message, Pending, Published
+from ._message import Message, check_encode, encode_message
+from ._options import Encode, PublishOptions, QueueOptions, SubscribeOptions
+from ._publisher import Pending, Published
 from ._session import Advice, Depth, Session
 from ._signals import on_signals
 from ._transport import Config, Transport
@@ -59,6 +60,7 @@ class _Client:
         tls: ssl.SSLContext | None = None,
         timeout: Duration = 30,
         traceparent: Callable[[], str | None] | None = None,
+        encode: Encode | None = None,
     ) -> None:
         """Makes a client, which connects when it is used.
 
@@ -70,6 +72,7 @@ class _Client:
             tls: For https: the authorities to trust, and a certificate to log in with.
             timeout: How long a call keeps trying. Workers never give up.
             traceparent: Returns the caller's W3C trace context, which becomes a header of each published job.
+            encode: Converts the data of each published job, unless the call has this option too.
         """
         addresses = [urls] if isinstance(urls, str) else list(urls)
         self._config = Config(
@@ -82,6 +85,7 @@ class _Client:
             timeout=seconds("timeout", timeout),
         )
         self._traceparent = traceparent or (lambda: None)
+        self._default_encode = check_encode(encode)
         self._sessions: dict[asyncio.AbstractEventLoop, Session] = {}
 
     @property
@@ -92,9 +96,9 @@ class _Client:
             weakref.finalize(self, _release, loop, session.transport)
         return self._sessions[loop]
 
-    def _encode(self, messages: Iterable[Message]) -> list[Pending]:
+    def _encode(self, messages: Iterable[Message], encode: Encode | None = None) -> list[Pending]:
         traceparent = self._traceparent()
-        return [Pending(message, traceparent) for message in messages]
+        return [Pending(encode_message(message, traceparent, encode or self._default_encode)) for message in messages]
 
     async def _work_async(
         self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
@@ -127,9 +131,11 @@ class Fanfold(_Client):
         [message] = self._encode([Message(data, **options)])
         return self._call(self._session.publish(topic, message))
 
-    def publish_batch(self, topic: str, messages: Iterable[Message]) -> list[Published]:
+    def publish_batch(
+        self, topic: str, messages: Iterable[Message], *, encode: Encode | None = None
+    ) -> list[Published]:
         """Stores any number of jobs. Each can fail alone, and a BatchError then says which ones did."""
-        return self._call(self._session.publish_batch(topic, self._encode(messages)))
+        return self._call(self._session.publish_batch(topic, self._encode(messages, encode)))
 
     def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
         """Runs a plain or async handler for each job. A return is an ack, and an exception is a nack.
@@ -201,9 +207,11 @@ class AsyncFanfold(_Client):
         [message] = self._encode([Message(data, **options)])
         return await _awaited(self._session.publish(topic, message))
 
-    async def publish_batch(self, topic: str, messages: Iterable[Message]) -> list[Published]:
+    async def publish_batch(
+        self, topic: str, messages: Iterable[Message], *, encode: Encode | None = None
+    ) -> list[Published]:
         """See Fanfold.publish_batch."""
-        return await _awaited(self._session.publish_batch(topic, self._encode(messages)))
+        return await _awaited(self._session.publish_batch(topic, self._encode(messages, encode)))
 
     async def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
         """See Fanfold.subscribe. Cancelling the call also begins a shutdown."""

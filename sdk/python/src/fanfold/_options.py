@@ -6,6 +6,7 @@ from typing import Any, Literal, Protocol, TypedDict
 from ._wire import Duration
 
 Decode = Literal["json", "text", "bytes"] | Callable[[bytes], Any]
+Encode = Literal["json"] | Callable[[Any], object]
 
 
 class Flag(Protocol):
@@ -58,6 +59,7 @@ class PublishOptions(TypedDict, total=False):
     priority: int | None
     ttl: Duration | None
     headers: Mapping[str, str] | None
+    encode: Encode | None
 
 
 class SubscribeOptions(TypedDict, total=False):

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
+from ._message import Message, content_of
 from ._options import PublishOptions
-from ._publisher import Message, content_of
 from ._wire import Json, bytes_of, not_negative, seconds
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ class _Row:
         priority = message.priority or 0
         if type(priority) is not int or not 0 <= priority <= 255:
             raise ValueError(f"priority is {priority!r}; it must be a whole number from 0 to 255")
-        fields, headers = content_of(message, None)
+        fields, headers = content_of(message, None, None)
         event_id = headers.pop("ce_id", None)
         given = [message.id, headers.pop("fanfold.id", None), event_id, str(uuid.uuid4())]
         self.id = _string("id", next(one for one in given if one is not None))

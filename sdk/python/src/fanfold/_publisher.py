@@ -1,40 +1,19 @@
-"""Encodes messages, and sends them until they are stored or that is no longer safe."""
+"""Sends messages until they are stored or that is no longer safe."""
 
 import asyncio
-import base64
-import json
 from collections import OrderedDict
-from collections.abc import Mapping
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import dataclass
 from time import monotonic
 from urllib.parse import quote
 
 from ._background import spawn
+from ._message import Encoded
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, Duration, FanfoldError, Json, broker_too_old, duration, error_of, not_negative
+from ._wire import MAX_BATCH, FanfoldError, Json, broker_too_old, duration, error_of
 
-MAX_CHARACTERS = 1_000_000  # of a request with several messages
+MAX_BYTES = 1_000_000  # of a request with several messages
 SLOW = 1.0  # after this time a request no longer holds up the messages with other keys
 MAX_REQUESTS = 16
-
-
-@dataclass(frozen=True)
-class Message:
-    """A job to publish."""
-
-    data: object
-    """A str is sent as text, bytes as they are, and anything else as JSON."""
-    _: KW_ONLY
-    key: str | None = None
-    """Chooses the partition. A queue may also keep order, or have limits, by key."""
-    id: str | None = None
-    """A queue with `dedup_window` makes one job for each id."""
-    delay: Duration | None = None
-    priority: int | None = None
-    """From 0 to 255, the highest first. The queue needs `priorities`."""
-    ttl: Duration | None = None
-    """How long the job may wait. The queue needs `ttl_headers`."""
-    headers: Mapping[str, str] | None = None
 
 
 @dataclass(frozen=True)
@@ -60,45 +39,15 @@ class BatchError(FanfoldError):
         self.args = (results,)  # for pickle
 
 
-_to_json = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
-
-
-def _value_of(data: object) -> tuple[str, Json]:
-    if isinstance(data, str):
-        return "text/plain", {"value": data}
-    if isinstance(data, bytes | bytearray | memoryview):
-        return "application/octet-stream", {"value": base64.b64encode(data).decode(), "value_encoding": "base64"}
-    return "application/json", {"value": _to_json(data)}
-
-
-def content_of(message: Message, traceparent: str | None) -> tuple[Json, dict[str, str]]:
-    """Returns a job's value, and all its headers."""
-    content_type, fields = _value_of(message.data)
-    headers = {"content-type": content_type, "traceparent": traceparent}
-    for key, value in (message.headers or {}).items():
-        headers[key.lower() if key.lower() in ("content-type", "traceparent") else key] = value
-    return fields, {key: value for key, value in headers.items() if value is not None}
-
-
 class Pending:
-    """A message whose caller waits. The caller's thread encodes it."""
+    """A message whose caller waits."""
 
-    def __init__(self, message: Message, traceparent: str | None) -> None:
-        if not isinstance(message, Message):
-            raise TypeError(f"a batch has a {type(message).__name__}; wrap each job in Message(...)")
-        fields, headers = content_of(message, traceparent)
-        fields.update(
-            key=message.key,
-            id=message.id,
-            priority=message.priority,
-            delay=duration("delay", message.delay and not_negative(message.delay)),
-            ttl=duration("ttl", message.ttl),
-            headers=[{"key": key, "value": value} for key, value in headers.items()],
-        )
-        self.json = json.dumps({name: value for name, value in fields.items() if value is not None})
+    def __init__(self, message: Encoded) -> None:
+        self.json = message.json
+        self.size = message.size
         self.key = repr(message.key)  # hashable, even if the broker will refuse it
         self.overdue = False  # its time is over, so the open request is its last one
-        self.has_id = bool(message.id)
+        self.has_id = message.has_id
         self.since = monotonic()
         self.sending = False  # it is in a request that has no answer yet
         self.doubt: FanfoldError | None = None  # why an earlier attempt may have stored it
@@ -170,14 +119,14 @@ class Outbox:
 
     def _next_batch(self) -> list[Pending]:
         batch: list[Pending] = []
-        characters = 0
+        size = 0
         for message in self.pending:
             if message.key in self._busy:
                 continue
             if batch and (batch[0].key in self._failing) != (message.key in self._failing):
                 continue
-            characters += len(message.json)
-            full = len(batch) == MAX_BATCH or characters > MAX_CHARACTERS
+            size += message.size
+            full = len(batch) == MAX_BATCH or size > MAX_BYTES
             if batch and (full or batch[0].alone or bool(batch[0].doubt) != bool(message.doubt)):
                 break
             batch.append(message)

@@ -24,6 +24,7 @@ type MadeQueue struct {
 	Removes *queuewire.Removals `json:"removes,omitempty"`
 
 	PushSecret string `json:"push_secret,omitempty"` // if it was just made
+	WasDeleted bool   `json:"was_deleted,omitempty"` // a deleted queue is made again, and its finished jobs run again
 }
 
 // MadeQueueOf returns what to tell of the result of a spec.
@@ -31,7 +32,7 @@ func MadeQueueOf(spec queuewire.Spec, made *queuewire.Made) *MadeQueue {
 	m := &MadeQueue{
 		Topic: spec.Topic, Group: spec.Group, DeadTopic: made.DeadTopic, Existed: made.Existed, Jobs: made.Jobs, DryRun: spec.DryRun,
 		Created: []CreatedTopic{}, Changes: []TopicChanged{}, Notes: append([]string{}, made.Notes...), PushSecret: made.PushSecret,
-		Removes: made.Removes,
+		Removes: made.Removes, WasDeleted: made.WasDeleted,
 	}
 	for _, t := range made.Created {
 		created := CreatedTopic{Name: t.Name, Result: "would be created", Partitions: t.Partitions, Replicas: int16(t.Replicas)}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // problem is an error as RFC 9457 has it. Its type is about:blank, and Code tells the kinds apart.
@@ -22,6 +23,8 @@ type problem struct {
 	Results []result      `json:"results,omitempty"` // of a batch in which everything has failed
 	// NotStored is set for a publish that is unavailable, and has surely stored nothing.
 	NotStored bool `json:"not_stored,omitempty"`
+	// WasDeleted is set if a queue is not created because of "if_deleted": "refuse".
+	WasDeleted bool `json:"was_deleted,omitempty"`
 
 	retryAfter time.Duration
 }
@@ -51,7 +54,10 @@ func problemOf(err error) *problem {
 		e = &queueapi.Error{Kind: queueapi.Unavailable, Text: err.Error()}
 	}
 	status := statuses[e.Kind]
-	return &problem{Title: http.StatusText(status), Status: status, Code: e.Kind, Detail: e.Text, retryAfter: e.RetryAfter}
+	return &problem{
+		Title: http.StatusText(status), Status: status, Code: e.Kind, Detail: e.Text,
+		WasDeleted: e.Cause == queuewire.WasDeleted, retryAfter: e.RetryAfter,
+	}
 }
 
 func (p *problem) send(w http.ResponseWriter) {

@@ -24,6 +24,7 @@ type spec struct {
 	Partitions      *int32            `json:"partitions"`
 	Replicas        *int16            `json:"replicas"`
 	From            *string           `json:"from"`
+	IfDeleted       *string           `json:"if_deleted"`
 	DeadLetters     *string           `json:"dead_letter_topic"`
 	DeadLetterQueue string            `json:"dead_letter_queue"`
 	Configs         map[string]string `json:"configs"`
@@ -70,7 +71,7 @@ func (r *request) decodeSpec(configs map[string]string) (body spec, _ error) {
 			value = r.duration(s.Field, new(field.String()))
 		}
 		if err := s.Put(configs, value); err != nil {
-			r.fail("%v", err)
+			r.fail("%s: %v", s.Field, err)
 		}
 	}
 	err := json.Unmarshal(r.body, &body)
@@ -82,6 +83,13 @@ func (r *request) parseSpec() (queuewire.Spec, error) {
 	body, err := r.decodeSpec(s.Configs)
 	if err != nil {
 		return s, err
+	}
+	r.spec = body
+	if body.IfDeleted != nil {
+		s.KeepDeleted = *body.IfDeleted == "refuse"
+		if !s.KeepDeleted && *body.IfDeleted != "rerun" {
+			r.fail("if_deleted is %.50q; it must be refuse or rerun", *body.IfDeleted)
+		}
 	}
 	if body.Partitions != nil {
 		s.Partitions = *body.Partitions
@@ -132,8 +140,11 @@ func (r *request) create() error {
 	made, err := r.queues.Create(r.http.Context(), r.caller, s)
 	if err != nil {
 		e := *queueapi.ErrorOf(err, queueapi.Invalid)
-		e.Text += admin.PlainHint(e.Cause)
+		e.Text += hintFor(e.Cause)
 		return &e
+	}
+	for i, note := range made.Notes {
+		made.Notes[i] = fromFlag.Replace(r.reword(note))
 	}
 	if made.Existed || s.DryRun {
 		return r.answer(http.StatusOK, admin.MadeQueueOf(s, made))
@@ -141,10 +152,13 @@ func (r *request) create() error {
 	return r.answer(http.StatusCreated, admin.MadeQueueOf(s, made))
 }
 
-// isBareCallOfWorker reports whether a call names no setting, and its caller may take the queue's jobs
+// isBareCallOfWorker reports whether a call names no setting (if_deleted is none), and its caller may take the queue's jobs
 // but may not read its settings.
 func (r *request) isBareCallOfWorker() bool {
-	bare := len(r.body) == 0 || string(r.body) == emptyObject
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(r.body, &fields) // parseSpec has checked the body, which may be empty
+	delete(fields, "if_deleted")
+	bare := len(fields) == 0
 	return bare && r.queues.May(r.caller, queueapi.Need{Op: queueapi.OpTake, Queue: r.queue()}) &&
 		!r.queues.May(r.caller, queueapi.Need{Op: queue.OpDescribeConfigs, Queue: r.queue()})
 }

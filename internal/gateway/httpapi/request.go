@@ -30,6 +30,7 @@ type request struct {
 	caller     queueapi.Caller
 	query      url.Values
 	body       []byte
+	spec       spec // the body of a queue's PUT
 	buffer     gateway.Body
 	decoded    queueapi.Room
 	room       *budget.Claim // for the answer; nil: it needs none

@@ -140,6 +140,7 @@ func (a *api) handler(to *route) http.HandlerFunc {
 		}
 		if err != nil {
 			p := problemOf(err)
+			p.Detail = r.reword(p.Detail)
 			p.NotStored = r.unsent && p.Code == queueapi.Unavailable
 			p.send(w)
 		}

@@ -8,7 +8,14 @@ import (
 )
 
 func (r *request) listSchedules() error {
-	return r.reply(r.queues.Schedules(r.http.Context(), r.caller, queuewire.ScheduleCall{Action: queuewire.ListSchedules, After: r.query.Get("after")}))
+	page, err := r.queues.Schedules(r.http.Context(), r.caller, queuewire.ScheduleCall{Action: queuewire.ListSchedules, After: r.query.Get("after")})
+	if err != nil {
+		return err
+	}
+	for i := range page.Schedules {
+		page.Schedules[i].Warning = r.reword(page.Schedules[i].Warning)
+	}
+	return r.reply(page, nil)
 }
 
 // onSchedule returns the handler of an action that has no parameters.
@@ -22,6 +29,7 @@ func (r *request) callSchedule(call queuewire.ScheduleCall) error {
 	if err != nil {
 		return err
 	}
+	result.Schedules[0].Warning = r.reword(result.Schedules[0].Warning)
 	shown := admin.ShownScheduleOf(&result.Schedules[0])
 	if shown.Outcome == "created" {
 		return r.answer(http.StatusCreated, shown)

@@ -84,6 +84,7 @@ func (m *making) plan(ctx context.Context) error {
 	case m.made.Existed, d.Mode == queuewire.ForWorker && e.Queue != nil:
 		err = cmp.Or(m.planPush(), m.change(ctx, e))
 	default:
+		m.made.WasDeleted = !m.ofGateway && m.rerunsDeleted()
 		err = cmp.Or(m.planPush(), m.create(ctx, e))
 	}
 	if err != nil || m.Err != nil {
@@ -109,8 +110,14 @@ func ownedBy(e Entry, changes []Change) []Change {
 
 func (m *making) refusesDeleted() bool {
 	d := &m.d
+	return d.Mode == queuewire.ForWorker && catalog.WasDeleted(m.Before, d.Queue) || d.KeepDeleted && m.rerunsDeleted()
+}
+
+// rerunsDeleted reports whether the queue was deleted while its topic stayed, and the call does not say where it begins.
+func (m *making) rerunsDeleted() bool {
+	d := &m.d
 	saysWhere := d.From != nil || d.Configs[setting.Reset] != ""
-	return catalog.WasDeleted(m.Before, d.Queue) && (d.Mode == queuewire.ForWorker || d.KeepDeleted && m.Before.Topic(d.Topic) != nil && !saysWhere)
+	return catalog.WasDeleted(m.Before, d.Queue) && m.Before.Topic(d.Topic) != nil && !saysWhere
 }
 
 // find returns the entry of a queue. If there is none, it makes sure that one can be created: the group is of no

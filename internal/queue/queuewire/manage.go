@@ -114,6 +114,10 @@ type Made struct {
 	Removes   *Removals      `json:"removes,omitempty"`
 
 	PushSecret string `json:"push_secret,omitempty"` // that was just made; no later answer has it
+
+	// WasDeleted says that the spec made a deleted queue again without saying where it begins, so its finished
+	// jobs run again. Spec.KeepDeleted would have refused that.
+	WasDeleted bool `json:"was_deleted,omitempty"`
 }
 
 // Topic describes a topic.

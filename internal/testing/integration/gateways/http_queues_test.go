@@ -23,7 +23,7 @@ type answer struct {
 	Code, Detail, Warning  string
 	Next                   any // the next page, or the next times of a schedule
 	Messages               []job
-	Advice                 []string
+	Advice, Notes          []string
 	Results, Acks          []answer
 	Error                  *answer
 	Queues                 []answer
@@ -34,6 +34,7 @@ type answer struct {
 	Ready, Locked, Limited int64
 	Jobs                   number
 	NotStored              bool  `json:"not_stored"`
+	WasDeleted             bool  `json:"was_deleted"`
 	NextOffset             int64 `json:"next_offset"`
 }
 

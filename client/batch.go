@@ -36,6 +36,9 @@ func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler Batch
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
 	}
+	if len(o.Middleware) > 0 {
+		return errors.New("subscribe: Options.Middleware wraps handlers of single messages; wrap the BatchHandler yourself")
+	}
 	m, err := c.newMember(queue, &o, o.Concurrency*o.BatchSize)
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", queue, err)

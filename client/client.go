@@ -17,9 +17,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/fanfold/fanfold/internal/groupcall"
@@ -49,34 +46,14 @@ type Config struct {
 	TLS *tls.Config
 	// User and Password are the login. Empty means none.
 	User, Password string
+	// PasswordFile and PasswordFunc replace Password if the password is rotated. The file is read, or the
+	// function is called, for each new connection. Once the brokers have accepted the client, workers treat
+	// a refused password as an outage, and wait for the new one.
+	PasswordFile string
+	PasswordFunc func(context.Context) (string, error)
 	// Mechanism is SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN. Empty means the first of these that the
 	// brokers offer, and PLAIN only with TLS.
 	Mechanism string
-}
-
-// security returns franz-go's options for TLS and the login.
-func (cfg *Config) security() (opts []kgo.Opt, err error) {
-	if cfg.TLS != nil {
-		opts = append(opts, kgo.DialTLSConfig(cfg.TLS))
-	}
-	if cfg.User == "" && cfg.Password == "" && cfg.Mechanism == "" {
-		return opts, nil
-	}
-	if cfg.User == "" || cfg.Password == "" {
-		return nil, errors.New("a login needs both Config.User and Config.Password")
-	}
-	auth := scram.Auth{User: cfg.User, Pass: cfg.Password}
-	all := []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: cfg.User, Pass: cfg.Password}.AsMechanism()}
-	all = slices.DeleteFunc(all, func(m sasl.Mechanism) bool {
-		if cfg.Mechanism != "" {
-			return !strings.EqualFold(m.Name(), cfg.Mechanism)
-		}
-		return m.Name() == "PLAIN" && cfg.TLS == nil
-	})
-	if len(all) == 0 {
-		return nil, fmt.Errorf("the mechanism %q is none of SCRAM-SHA-512, SCRAM-SHA-256 and PLAIN", cfg.Mechanism)
-	}
-	return append(opts, kgo.SASL(all...)), nil
 }
 
 // Client publishes messages and takes them from queues. It is safe for concurrent use. Make
@@ -95,6 +72,7 @@ type Client struct {
 	used          stack // of messages that are stored; it becomes free when that one is empty
 
 	security    []kgo.Opt
+	rotation    rotation
 	room        room
 	givenUp     atomic.Int64 // messages on their way whose callers have got ErrUncertain
 	closed      atomic.Bool
@@ -117,6 +95,7 @@ func New(cfg Config) (*Client, error) {
 	if c.log == nil {
 		c.log = slog.Default()
 	}
+	c.rotation.possible = cfg.PasswordFile != "" || cfg.PasswordFunc != nil
 	var err error
 	if c.security, err = cfg.security(); err == nil {
 		c.producer, err = c.newProducer()

@@ -237,7 +237,7 @@ func (d *decoder) name(i int, name []byte) string {
 	if i < len(d.names) && d.names[i] == string(name) {
 		return d.names[i]
 	}
-	made := string(name)
+	made := deliveredName(string(name))
 	if i < len(d.names) {
 		d.names[i] = made
 	} else if i == len(d.names) {
@@ -275,6 +275,9 @@ func nullableBytes(r *binread.Reader) []byte {
 func delivered(r *kgo.Record, in *incoming) Message {
 	m := Message{
 		Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp, in: in,
+	}
+	for i := range m.Headers {
+		m.Headers[i].Key = deliveredName(m.Headers[i].Key)
 	}
 	if len(r.Headers) > 0 {
 		m.noteHeaders()

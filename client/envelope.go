@@ -6,7 +6,9 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // Names of headers, as the Kafka binding of CloudEvents 1.0 has them.
@@ -88,17 +90,56 @@ func Event(ctx context.Context, topic string, e Envelope, value any) (Message, e
 	return m, nil
 }
 
-// Handle returns a handler for messages in JSON. A value that is none of that type is rejected,
-// since it would fail each time. Of an event in CloudEvents' structured mode the handler gets the
-// data, unless T is a struct for the whole event, with a field for its data or its specversion.
+// Handle returns a handler for messages in JSON. If T is string, []byte or any, a value that is not JSON, and
+// whose content type does not say that it is, arrives as it was published. Of an event in CloudEvents' structured
+// mode the handler gets the data, unless T is a struct for the whole event, with a field for its data or its specversion.
+//
+// A message that cannot be decoded fails like any other: a newer worker may understand it, and a queue without dead
+// letters would drop it if it were rejected. Only [Client.SubscribeInOrder] rejects it, because there it stays in the
+// topic, and a failure would block its partition.
 func Handle[T any](handler func(ctx context.Context, value T, m *Message) error) Handler {
 	return func(ctx context.Context, m *Message) error {
 		var value T
-		if err := m.decodeJSON(&value); err != nil {
-			return Reject(fmt.Errorf("the message is no %T in JSON: %w", value, err))
+		err := m.decodeJSON(&value)
+		if err == nil || m.decodePlain(&value) {
+			return handler(ctx, value, m)
 		}
-		return handler(ctx, value, m)
+		err = fmt.Errorf("the message is no %T in JSON: %w", value, err)
+		if m.isOfStream() {
+			return Reject(err)
+		}
+		return err
 	}
+}
+
+// decodePlain stores a value that is not meant to be JSON, and reports whether the target can hold it.
+func (m *Message) decodePlain(into any) bool {
+	if strings.Contains(strings.ToLower(string(m.contentType())), "json") {
+		return false
+	}
+	switch to := into.(type) {
+	case *string:
+		*to = string(m.Value)
+	case *[]byte:
+		*to = m.Value
+	case *any:
+		*to = m.Value
+		if utf8.Valid(m.Value) {
+			*to = string(m.Value)
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// isOfStream reports whether [Client.SubscribeInOrder] has delivered the message.
+func (m *Message) isOfStream() bool {
+	if m.in == nil {
+		return false
+	}
+	_, ofLane := m.in.source.(*lane)
+	return ofLane
 }
 
 // handledKey is the key of the message in the context of its handler.

@@ -26,7 +26,7 @@ type order struct {
 func TestEvents(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
-	b.MakeQueue("orders")
+	b.MakeQueue("orders", "share.delivery.count.limit=2", "fanfold.retry.backoff.ms=1")
 	b.MakeQueue("shipments")
 	c := b.Client()
 	work(t, func(ctx context.Context) error {
@@ -57,7 +57,7 @@ func TestEvents(t *testing.T) {
 	if string(m.Value) != `{"Item":"book","Count":2}` || m.Header("ce_specversion") != "1.0" || m.Header("content-type") != "application/json" || m.Header("ce_id") != m.ID {
 		t.Errorf("the event is %s with %v", m.Value, m.Headers)
 	}
-	if l := b.DeadLetters("orders", 1)[0]; l.Value != "this is no JSON" || l.Deliveries != 1 {
+	if l := b.DeadLetters("orders", 1)[0]; l.Value != "this is no JSON" || l.Deliveries != 2 {
 		t.Errorf("the dead letter is %+v", l)
 	}
 	if got := placed.Envelope(); !got.Time.Equal(at) {

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -127,4 +129,72 @@ func ExampleEvent() {
 	stop()
 	check(<-worker)
 	// Output: order.placed takes a book
+}
+
+func logDuration(next client.Handler) client.Handler {
+	return func(ctx context.Context, m *client.Message) error {
+		began := time.Now()
+		err := next(ctx, m)
+		slog.Info("job handled", "job", m.Name(), "duration", time.Since(began), "error", err)
+		return err
+	}
+}
+
+func runExports(ctx context.Context, c *client.Client, export client.Handler) error {
+	return c.Subscribe(ctx, "exports", export, client.Options{Middleware: []client.Middleware{logDuration}})
+}
+
+// stoppedTest keeps the failure that would end a test.
+type stoppedTest struct {
+	testing.TB
+	failure string
+}
+
+func (s *stoppedTest) Fatal(args ...any) { s.failure = fmt.Sprint(args...) }
+
+func TestAwaitSuccessReportsADeadLetter(t *testing.T) {
+	t.Parallel()
+	stopped := &stoppedTest{TB: t}
+	b := fanfoldtest.Start(stopped)
+	b.MakeQueue("exports")
+	c := b.Client()
+	work(t, func(ctx context.Context) error {
+		return runExports(ctx, c, func(context.Context, *client.Message) error { return client.Reject(errNoSuchAddress) })
+	})
+	publish(t, c, "exports", "all")
+	b.AwaitSuccess("exports", "exports")
+	if !strings.Contains(stopped.failure, "no such address") {
+		t.Errorf("the failure is %q", stopped.failure)
+	}
+}
+
+func TestMiddlewareOrder(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs")
+	c := b.Client()
+	publish(t, c, "jobs", "job")
+	suffix := func(text string) client.Middleware {
+		return func(next client.Handler) client.Handler {
+			return func(ctx context.Context, m *client.Message) error {
+				return next(ctx, &client.Message{Value: []byte(string(m.Value) + text)})
+			}
+		}
+	}
+	options := client.Options{Middleware: []client.Middleware{suffix(" outer"), suffix(" inner")}}
+	seen := newTally()
+	stopQueue := work(t, func(ctx context.Context) error { return c.Subscribe(ctx, "jobs", seen.handler, options) })
+	inOrder := options
+	inOrder.Group = "stream"
+	stopStream := work(t, func(ctx context.Context) error { return c.SubscribeInOrder(ctx, "jobs", seen.handler, inOrder) })
+	eventually(t, "both handlers to get the wrapped message", func() bool {
+		seen.mu.Lock()
+		defer seen.mu.Unlock()
+		return seen.count["job outer inner"] == 2
+	})
+	stopQueue()
+	stopStream()
+	if err := c.SubscribeBatch(t.Context(), "jobs", nil, options); err == nil || !strings.Contains(err.Error(), "Options.Middleware") {
+		t.Errorf("SubscribeBatch returns %v", err)
+	}
 }

@@ -5,9 +5,12 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -22,13 +25,18 @@ type Store interface {
 // or was published twice with the same ID. An ID counts within its topic, and within the source of
 // an event. Messages without an ID are told apart by their place in the topic. Groups do not disturb
 // each other. A handler that fails runs again, and so does one that has called Nack or Reject.
+//
+// The ID may come from any library or protocol. The content hash that an SQS or SNS FIFO queue uses in place of a
+// deduplication id does not count as an ID, because equal messages are only duplicates there for five minutes.
 func Idempotent(store Store, handler Handler) Handler {
 	_, inMemory := store.(*MemoryStore)
 	return func(ctx context.Context, m *Message) error {
-		id, earlier := m.identity()
+		id := m.markFor(m.lastingID())
 		if !inMemory {
-			if handled, err := marked(ctx, store, earlier); handled || err != nil {
-				return err
+			for _, earlier := range m.earlierMarks(id) {
+				if handled, err := marked(ctx, store, earlier); handled || err != nil {
+					return err
+				}
 			}
 		}
 		givenBack := false
@@ -71,24 +79,64 @@ func (m *Message) givenBack() bool {
 	return said == release || said == snooze || said == reject
 }
 
-// identity returns the id of a message in a store: its group, and a hash, so that it fits into any
-// column. earlier is the id that earlier releases of the library have stored for it.
-func (m *Message) identity() (id, earlier string) {
-	group, topicID := "", [16]byte{}
-	if m.in != nil {
-		group, topicID = m.in.source.group()+"/", m.in.source.topicID()
+// lastingID returns the id that tells a message from all others of its topic, or "".
+func (m *Message) lastingID() string {
+	id := m.Envelope().ID
+	if id == m.Header(queuewire.HeaderID) && m.hasContentHash(id) {
+		return ""
 	}
+	return id
+}
+
+// hasContentHash reports whether an id may be the SHA-256 that the SQS or SNS gateway gives a message. The gateways
+// leave no certain mark on the message of an anonymous sender, but the libraries always send a content type.
+func (m *Message) hasContentHash(id string) bool {
+	if len(id) != 2*sha256.Size || strings.Trim(id, "0123456789abcdef") != "" {
+		return false
+	}
+	fromAWS := func(h Header) bool { return strings.HasPrefix(h.Key, "aws.") }
+	return m.contentType() == nil || slices.ContainsFunc(m.Headers, fromAWS)
+}
+
+// markFor returns what a store notes for a message with that id: its group, and a hash, so that the mark fits into
+// any column. Without an id, the message's position counts.
+func (m *Message) markFor(id string) string {
 	var name []byte
-	if e := m.Envelope(); e.ID != "" {
-		name = fmt.Appendf(nil, "id %q %q %q", m.Topic, e.Source, e.ID)
+	if id != "" {
+		name = fmt.Appendf(nil, "id %q %q %q", m.Topic, m.Envelope().Source, id)
 	} else { // after a restore from a backup, only the timestamp tells two messages apart
+		var topicID [16]byte
+		if m.in != nil {
+			topicID = m.in.source.topicID()
+		}
 		name = fmt.Appendf(nil, "place %q %x %d %d %d", m.Topic, topicID, m.Partition, m.Offset, m.Time.UnixMilli())
 	}
 	sum := sha256.Sum256(name)
-	if earlier = group + m.ID; m.ID == "" {
-		earlier = fmt.Sprintf("%s%s/%d/%d", group, m.Topic, m.Partition, m.Offset)
+	return fmt.Sprintf("%s#%x", m.markPrefix(), sum[:16])
+}
+
+func (m *Message) markPrefix() string {
+	if m.in == nil {
+		return ""
 	}
-	return fmt.Sprintf("%s#%x", group, sum[:16]), earlier
+	return m.in.source.group() + "/"
+}
+
+// earlierMarks returns what earlier releases of the library have noted for a message, except for its current mark.
+// They took the ID only from the ce_id header, and the first of them did not hash it.
+func (m *Message) earlierMarks(current string) []string {
+	earlier := *m
+	if m.in != nil && m.ID == idOf(m.Headers) { // otherwise the program has set the ID
+		earlier.ID = m.Header(headerID)
+	}
+	unhashed := m.markPrefix() + earlier.ID
+	if earlier.ID == "" {
+		unhashed += fmt.Sprintf("%s/%d/%d", m.Topic, m.Partition, m.Offset)
+	}
+	if hashed := m.markFor(earlier.Envelope().ID); hashed != current {
+		return []string{unhashed, hashed}
+	}
+	return []string{unhashed}
 }
 
 // MemoryStore remembers messages in this process. It knows nothing about those that were handled

@@ -36,6 +36,7 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 	if o.Backoff == nil {
 		o.Backoff = growing
 	}
+	handler = o.wrap(handler)
 	for {
 		if err := c.readInOrder(ctx, topic, handler, o); !errors.Is(err, errMadeAgain) {
 			return err
@@ -122,7 +123,7 @@ const mostWaiting = 1000
 
 // watchTopic returns why the topic cannot be read, or nil when ctx ends.
 func (r *reader) watchTopic(ctx context.Context, topic string) error {
-	o := outage{topic: topic, group: r.o.Group}
+	o := outage{topic: topic, group: r.o.Group, rotation: &r.client.rotation}
 	var id [16]byte
 	for failures := 0; ; {
 		var t *kmsg.MetadataResponseTopic
@@ -161,7 +162,7 @@ func (r *reader) read(ctx context.Context) error {
 				r.client.log.Warn("the group has gone on without this member; it joins again", "group", r.o.Group, "cause", e.Err)
 				continue
 			}
-			if k := (*kerr.Error)(nil); errors.As(e.Err, &k) && !k.Retriable {
+			if k := (*kerr.Error)(nil); errors.As(e.Err, &k) && !k.Retriable && !r.client.rotation.awaits(e.Err) {
 				r.kafka.AllowRebalance()
 				if k == kerr.InconsistentGroupProtocol {
 					return fmt.Errorf("read as consumer group %s: a queue or another kind of group has that name; choose another with Options.Group: %w", r.o.Group, e.Err)

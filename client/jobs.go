@@ -220,7 +220,8 @@ func jobOf(w *queuewire.Job) *Job {
 		for _, h := range r.Headers {
 			m.Headers = append(m.Headers, Header(h))
 		}
-		m.ID, m.Priority = cmp.Or(m.Header(queuewire.HeaderID), m.Header(headerID)), priorityOf(m.Headers)
+		m.ID = idOf(m.Headers)
+		m.Priority = priorityOf(m.Headers)
 		j.Message = m
 	}
 	return j

@@ -80,7 +80,7 @@ func TestAbortedRecordTakesNoID(t *testing.T) {
 	}
 }
 
-// A job from the HTTP API or the command line has the header fanfold.id, which brokers prefer to ID.
+// A job from the HTTP API or the command line has its ID in the fanfold.id header, which brokers prefer to ce_id.
 func TestReceivedMessageWithNewIDIsNoDuplicate(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
@@ -90,7 +90,7 @@ func TestReceivedMessageWithNewIDIsNoDuplicate(t *testing.T) {
 	got := make(chan string, 2)
 	work(t, func(ctx context.Context) error {
 		return c.Subscribe(ctx, "hooks", func(ctx context.Context, m *client.Message) error {
-			if got <- m.ID; m.ID != "" {
+			if got <- m.ID; m.ID != "first" {
 				return nil
 			}
 			next := *m

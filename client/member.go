@@ -68,7 +68,8 @@ func (c *Client) newMember(queue string, o *Options, concurrency int) (*member, 
 		queue: queue, group: o.Group, mustExist: o.RequireQueue, client: c, id: base64.RawURLEncoding.EncodeToString(id), log: c.log, decompressor: kgo.DefaultDecompressor(),
 		ended: make(chan struct{}), stale: make(chan struct{}, 1), said: make(chan struct{}, 1), ready: newBuffer(),
 	}
-	m.concurrency, m.outage = concurrency, outage{topic: queue, group: o.Group}
+	m.concurrency = concurrency
+	m.outage = outage{topic: queue, group: o.Group, rotation: &c.rotation}
 	m.mu.parts, m.mu.sessions, m.mu.fatal = map[int32]*partition{}, map[int32]*session{}, make(chan struct{})
 	var err error
 	m.kafka, err = c.connect(kgo.ConnIdleTimeout(5*time.Minute), kgo.WithHooks(m, &c.dials))
@@ -312,6 +313,9 @@ func (m *member) assign(a *kmsg.ShareGroupHeartbeatResponseAssignment) {
 func (m *member) failed(err error) {
 	var k *kerr.Error
 	if !errors.As(err, &k) || k.Retriable || errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.FencedMemberEpoch) {
+		return
+	}
+	if m.client.rotation.awaits(err) {
 		return
 	}
 	m.end(withRight(err, "read", m.queue, m.group))

@@ -26,11 +26,14 @@ type Message struct {
 	// Value may be kept after the handler has returned, like the rest of a delivered message. But
 	// it shares its memory with others that came with it, up to some megabytes, and they all stay
 	// in memory. So what is kept for long is better copied.
-	Value   []byte
+	Value []byte
+	// Headers of a delivered message may be passed on to new messages. Those that belong to the delivered
+	// message alone, such as its ID, priority and delay, are then left out.
 	Headers []Header
 
 	// ID names the message. If a message is published twice with the same ID, [Idempotent]
 	// handles it once, and a queue with a DedupWindow delivers it once. It travels as the header ce_id.
+	// A delivered message has the id that its producer gave it, also over HTTP, SQS or AMQP.
 	ID string
 	// Delay holds a message back for so long after it was published. New queues allow that,
 	// others with the config fanfold.delivery.delays. Delivered messages do not have it, and are
@@ -128,10 +131,10 @@ const (
 func (m *Message) noteHeaders() {
 	m.Priority = priorityOf(m.Headers)
 	m.in.urgent = m.Priority > 0
+	m.ID = idOf(m.Headers)
+	m.in.hadID = m.ID != ""
 	for i := len(m.Headers) - 1; i >= 0; i-- {
 		switch h := &m.Headers[i]; {
-		case h.Key == headerID:
-			m.ID, m.in.hadID = string(h.Value), true
 		case h.Key == headerAfter && len(h.Value) > 0:
 			m.in.delay = &h.Value[0]
 		case h.Key == queuewire.DeadHistory: // it is the broker's, and a handler could forward it
@@ -172,6 +175,8 @@ func (m *Message) SetHeader(name, value string) {
 	m.Headers = append(kept, Header{Key: name, Value: []byte(value)})
 	if name == headerID {
 		m.ID = value
+	} else if m.in != nil && isIDHeader(name) {
+		m.ID = idOf(m.Headers)
 	}
 }
 

@@ -44,6 +44,7 @@ func describeTopic(ctx context.Context, kafka *kgo.Client, name string) (*kmsg.M
 // outage tells the errors that waiting can cure from the others. One goroutine at a time uses it.
 type outage struct {
 	topic, group    string
+	rotation        *rotation // of the client
 	answered        bool      // a broker has answered at some time
 	missing, hungUp time.Time // since when; zero: it is not so
 }
@@ -96,7 +97,11 @@ func (o *outage) hopeless(err error, now time.Time) error {
 	}
 	code, fromBroker := errors.AsType[*kerr.Error](err)
 	o.answered = o.answered || err == nil || fromBroker
+	if err == nil {
+		o.rotation.accepted.Store(true)
+	}
 	switch {
+	case o.rotation.awaits(err):
 	case lasts(&o.missing, code == kerr.UnknownTopicOrPartition, goneFor):
 		return noTopic(o.topic)
 	case lasts(&o.hungUp, !o.answered && (errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.Is(err, errNoHandshake)), hungUpFor), wrongTLS(err),
@@ -126,7 +131,7 @@ func (c *Client) watchFirstContact() {
 // awaitContact fails the waiting messages whenever waiting is of no use. None of them was sent.
 func (c *Client) awaitContact() {
 	ctx := c.producer.Context() // it ends with Close
-	var o outage
+	o := outage{rotation: &c.rotation}
 	for failures := 0; wait.For(ctx, watchEvery) && !c.contact.made.Load(); {
 		if c.room.records.Load() == 0 {
 			continue

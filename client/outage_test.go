@@ -28,7 +28,7 @@ func TestWhatWaitingCannotCure(t *testing.T) {
 		"listener has no TLS": {[]error{errNoHandshake, errNoHandshake}, true},
 		"a broker restarts":   {[]error{nil, hungUp, hungUp, hungUp}, false},
 	} {
-		o, now := outage{}, time.Now()
+		o, now := outage{rotation: &rotation{}}, time.Now()
 		for i, result := range c.results {
 			err := o.hopeless(result, now.Add(time.Duration(i)*6*time.Second))
 			if (err != nil) != (c.ends && i == len(c.results)-1) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -153,15 +154,24 @@ func (m *Message) check() error {
 	return nil
 }
 
-// outgoingHeaders returns the headers with the message's ID, delay and priority in place of earlier ones. The
-// message keeps its own.
+// outgoingHeaders returns the headers with the message's ID, delay and priority in place of earlier ones, and
+// without those that a new message has inherited from a delivered one. The message keeps its own.
 func (m *Message) outgoingHeaders() []Header {
 	headers := slices.Clip(m.Headers)
-	newID := m.ID != "" && m.Header(headerID) != m.ID
-	otherID := newID || m.ID == "" && m.in != nil && m.in.hadID
+	id := m.ID
+	if m.in == nil && slices.ContainsFunc(headers, isInherited) {
+		headers = slices.DeleteFunc(slices.Clone(headers), isInherited)
+		if id == "" && m.Header(headerVersion) != "" && !queuewire.HasID(headers) { // a CloudEvent must have an id
+			id = rand.Text()
+		}
+	}
+	// Queues deduplicate only by Fanfold's own headers, so an AMQP message id does not stand in for the ID of a new message.
+	newID := id != "" && (idOf(headers) != id || m.in == nil && !queuewire.HasID(headers))
+	noID := id == "" && m.in != nil && m.in.hadID
 	otherPriority := (m.Priority > 0 || m.in != nil && m.in.urgent) && m.Priority != priorityOf(headers)
 	outdated := func(h Header) bool {
-		return otherID && (h.Key == headerID || h.Key == queuewire.HeaderID) || // brokers prefer the second
+		return newID && (h.Key == headerID || h.Key == queuewire.HeaderID) || // brokers prefer the second
+			noID && isIDHeader(h.Key) ||
 			m.Delay > 0 && (h.Key == headerAfter || h.Key == headerAt) ||
 			otherPriority && h.Key == queuewire.HeaderPriority ||
 			m.TTL > 0 && h.Key == queuewire.HeaderTTL ||
@@ -171,7 +181,7 @@ func (m *Message) outgoingHeaders() []Header {
 		headers = slices.DeleteFunc(slices.Clone(headers), outdated)
 	}
 	if newID {
-		headers = append(headers, Header{Key: headerID, Value: []byte(m.ID)})
+		headers = append(headers, Header{Key: headerID, Value: []byte(id)})
 	}
 	if otherPriority && m.Priority > 0 {
 		headers = append(headers, Header{Key: queuewire.HeaderPriority, Value: queuewire.FormatPriority(m.Priority)})
@@ -256,6 +266,7 @@ func finished(r *kgo.Record, err error) {
 	}
 	if contact := &o.client.contact; err == nil && !contact.made.Load() {
 		contact.made.Store(true)
+		o.client.rotation.accepted.Store(true)
 	} else if refusal := contact.refusal.Load(); refusal != nil && errors.Is(err, kgo.ErrAborting) {
 		err = *refusal
 	}

@@ -137,10 +137,10 @@ func (s *session) answered(t told, c *call, err error) {
 }
 
 // refused reports whether a broker has refused an acknowledgement for good. One that does not know
-// the topic may just have started.
+// the topic may just have started, and one that refuses the password has not seen the acknowledgement.
 func refused(err error) bool {
 	var k *kerr.Error
-	return errors.As(err, &k) && !k.Retriable
+	return errors.As(err, &k) && !k.Retriable && k != kerr.SaslAuthenticationFailed
 }
 
 // fetched takes messages, and the results of the acknowledgements that went with the request.

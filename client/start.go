@@ -43,7 +43,7 @@ func (m *member) makeGroup(ctx context.Context) error {
 			return fmt.Errorf("%w: group %s does not work on topic %s; check Options.Group, or make the queue with: %s", err, m.group, m.queue, m.createCommand())
 		case queuewire.CauseOf(err) == queuewire.NotShareGroup:
 			return fmt.Errorf("%w; choose another with Options.Group", err)
-		case !passes(err):
+		case !passes(err) && !m.client.rotation.awaits(err):
 			return fmt.Errorf("set up the new group %s: %w; check Options.Group, or make the queue first, with: %s", m.group, err, m.createCommand())
 		case try == 1:
 			m.log.Warn("the queue cannot be set up yet; trying again", "queue", m.queue, "group", m.group, "cause", err)

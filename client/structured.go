@@ -25,13 +25,19 @@ type structuredEvent struct {
 	Binary      []byte          `json:"data_base64"`
 }
 
-func (m *Message) structured() bool {
+// contentType returns the content-type header, in any letter case.
+func (m *Message) contentType() []byte {
 	for _, h := range m.Headers {
 		if strings.EqualFold(h.Key, headerContent) {
-			return len(h.Value) >= len(structuredType) && strings.EqualFold(string(h.Value[:len(structuredType)]), structuredType)
+			return h.Value
 		}
 	}
-	return false
+	return nil
+}
+
+func (m *Message) structured() bool {
+	kind := m.contentType()
+	return len(kind) >= len(structuredType) && strings.EqualFold(string(kind[:len(structuredType)]), structuredType)
 }
 
 func (m *Message) structuredEvent() (e structuredEvent, err error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -21,6 +22,10 @@ import (
 // [ErrCancelled] or [ErrRanTooLong]. At the end of the grace period its cause is [ErrShutdown], and
 // [ShuttingDown] reports when that period begins.
 type Handler func(ctx context.Context, m *Message) error
+
+// Middleware wraps a handler, for error reporting, tracing or cleanup after each message. What the
+// wrapping handler returns decides what becomes of the message.
+type Middleware func(next Handler) Handler
 
 // Options say how to work on a queue. The zero value is ready to use.
 type Options struct {
@@ -48,6 +53,17 @@ type Options struct {
 	// misspelt Group makes a new queue, which runs all old messages of the topic again. SubscribeInOrder
 	// refuses this option, because it needs no queue.
 	RequireQueue bool
+	// Middleware wraps the handler of Subscribe or SubscribeInOrder. The first one is the outermost.
+	// SubscribeBatch refuses this option, because its handler has another type: wrap that handler yourself.
+	Middleware []Middleware
+}
+
+// wrap applies the middleware to a handler.
+func (o *Options) wrap(handler Handler) Handler {
+	for _, middleware := range slices.Backward(o.Middleware) {
+		handler = middleware(handler)
+	}
+	return handler
 }
 
 // closeWithin is how long to wait for the broker's answer to the last acknowledgements.
@@ -133,6 +149,7 @@ func (c *Client) Subscribe(ctx context.Context, queue string, handler Handler, o
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", queue, err)
 	}
+	handler = o.wrap(handler)
 	return c.subscribe(ctx, m, &o, func(running context.Context, w *worker, m *Message) {
 		if !w.enter(m.in, ctx.Done()) {
 			m.decide(verdict{kind: release, delay: notStarted})

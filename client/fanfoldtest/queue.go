@@ -97,10 +97,23 @@ func (b *Broker) RedriveGroup(topic, group string) int {
 }
 
 // AwaitDone waits until a group has finished with all messages of a topic, delayed ones included.
-// For a queue both have the same name.
+// For a queue both have the same name. A dead letter counts as finished.
 func (b *Broker) AwaitDone(topic, group string) {
 	b.t.Helper()
 	b.await(topic, group, "has not finished with", unfinished)
+}
+
+// AwaitSuccess is like [Broker.AwaitDone], but ends the test if the group has a dead letter.
+func (b *Broker) AwaitSuccess(topic, group string) {
+	b.t.Helper()
+	b.AwaitDone(topic, group)
+	b.ask(func(ctx context.Context, c *admin.Client) error {
+		dead, _, err := admin.PeekRecords(ctx, c, admin.Queue{Topic: topic, Group: group}, []string{admin.DeadState}, 1)
+		if len(dead) > 0 {
+			return fmt.Errorf("group %s has given up a message of %s: %s", group, topic, dead[0].Reason)
+		}
+		return err
+	})
 }
 
 // unfinished returns the counts that AwaitDone waits for.

@@ -32,6 +32,7 @@ var withAllOptions = []Message{
 }
 
 func (s *stage) awaitAllOptions() {
+	s.awaitDepth(depth{ready: 4, delayed: 1}) // a take waits at most a second for a job's duplicate check
 	s.equal("values", s.takeValues(4), `[urgent {"name":"json"} grüße /wA=]`)
 	s.awaitDueInAnHour("later")
 	s.awaitDepth(depth{locked: 4, delayed: 1})

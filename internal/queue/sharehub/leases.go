@@ -27,6 +27,7 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 	}
 	f.lease = true
 	p.counters.leased.Store(p.hub.now().UnixMilli())
+	p.awaitUrgent(ctx)
 	var end time.Time // of waiting for the limiter
 	for further := true; further && ctx.Err() == nil; {
 		p.mu.Lock()
@@ -58,6 +59,22 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 		}
 	}
 	return taken, err
+}
+
+// awaitUrgent lets the newest records of a queue with priorities and deduplication claim their ids. Until then they
+// cannot be delivered, so a take would pass over an urgent job that its producer already knows to be stored.
+// Like catchUp, it does not wait for a long backlog.
+func (p *Partition) awaitUrgent(ctx context.Context) {
+	if !p.prioritized.Load() {
+		return
+	}
+	p.mu.Lock()
+	end := p.committedEnd()
+	worthWaiting := p.unclaimed() && end-p.mu.claims.to <= mostSeen
+	p.mu.Unlock()
+	if worthWaiting {
+		p.awaitBatch(ctx, end, time.Now().Add(undecidedWait))
+	}
 }
 
 // awaitBatch waits until the records below an offset have claimed their ids, or until end. One answer of

@@ -55,3 +55,32 @@ func TestATakeThatWaitsForClaimsGetsAWholeBatch(t *testing.T) {
 		})
 	}
 }
+
+// The ordinary job has claimed its id when the take arrives, and the urgent one has not.
+func TestATakeWaitsForTheClaimOfAnUrgentJob(t *testing.T) {
+	for takes, want := range map[time.Duration]int64{undecidedWait / 10: 1, 2 * undecidedWait: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			jobs, hub := newTestLog(t), deadLetterHub(t, &testStore{}, nil)
+			defer hub.Close()
+			hub.cfg.Limiter = &slowLimiter{takes: takes}
+			hub.cfg.Rules = func(share.Key) share.Config {
+				return share.Config{LockDuration: time.Minute, MaxAcquired: 10, Priorities: true, Dedup: limiter.Dedup{Window: time.Hour}}
+			}
+			jobs.publishNow("ordinary", queuewire.HeaderID, "a")
+			p, err := hub.Partition(share.Key{Group: "workers"}, jobs)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := p.ClaimAll(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			jobs.publishNow("urgent", queuewire.HeaderID, "b", queuewire.HeaderPriority, "9")
+
+			taken, err := p.Lease(t.Context(), Fetch{Member: "m", MaxBytes: 1 << 20, Limits: share.Limits{MaxRecords: 1, Exact: true}})
+			defer taken.Release()
+			if err != nil || len(taken.Deliveries) != 1 || taken.Deliveries[0].First != want {
+				t.Errorf("the limiter takes %v: got %+v and %v, want offset %d", takes, taken.Deliveries, err, want)
+			}
+		})
+	}
+}

@@ -52,7 +52,16 @@ func run() error {
 	defer stop()
 	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": d.Traceparent})
 	options := client.Options{Group: d.Group, Concurrency: d.Concurrency, BatchSize: 10, Grace: time.Duration(d.GraceMillis) * time.Millisecond}
+	if d.Middleware {
+		options.Middleware = []client.Middleware{middleware("outer"), middleware("inner")}
+	}
 	switch d.Verb {
+	case libraries.Manage:
+		return d.manage(ctx)
+	case libraries.Inspect:
+		return d.client.Subscribe(ctx, d.Queue, inspect, options)
+	case libraries.Forward:
+		return d.client.Subscribe(ctx, d.Queue, d.forward, options)
 	case libraries.Declare:
 		return d.declare(ctx)
 	case libraries.Publish:
@@ -78,6 +87,10 @@ func (d *driver) connect() error {
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(ca)
 	config := client.Config{Brokers: d.Brokers, TLS: &tls.Config{RootCAs: trusted}, User: d.User, Password: d.Password, Tracer: noop.NewTracerProvider()}
+	if d.PasswordFile != "" {
+		config.Password = ""
+		config.PasswordFile = d.PasswordFile
+	}
 	if d.Token != "" {
 		config.Options = []kgo.Opt{kgo.SASL(oauth.Auth{Token: d.Token}.AsMechanism())}
 	}
@@ -209,7 +222,10 @@ func handle(ctx context.Context, task libraries.Task, m *client.Message) error {
 	return nil
 }
 
-var errOutOfPaper = errors.New("out of paper")
+var (
+	errOutOfPaper = errors.New("out of paper")
+	errNotAllowed = errors.New("not allowed")
+)
 
 // PaperJam is the error of libraries.Throw.
 type PaperJam struct{}

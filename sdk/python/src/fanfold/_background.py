@@ -8,67 +8,80 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
-from time import monotonic
+from concurrent import futures
 from typing import Any, Generic
 
+from ._clock import monotonic
 from ._log import Relay
 from ._threads import in_thread, new_selector, start_thread
-from ._wire import T
+from ._wire import FanfoldError, T
+
+OVERTIME = 1.0  # how long a caller waits beyond its timeout for the library's thread to report the failure
 
 
 class _Loop(asyncio.SelectorEventLoop):
     """After a fork it counts as closed, so that aiohttp's destructors leave the parent's connections alone."""
 
-    inherited = False
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        super().__init__(new_selector())
 
     def is_closed(self) -> bool:
-        return self.inherited or super().is_closed()
+        return self._pid != os.getpid() or super().is_closed()
+
+    def time(self) -> float:
+        return monotonic()
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        if not self.inherited and not sys.is_finalizing():
+        if self._pid == os.getpid() and not sys.is_finalizing():
             super().call_exception_handler(context)
 
     async def getaddrinfo(self, *args: Any, **options: Any) -> Any:
         return await in_thread(lambda: socket.getaddrinfo(*args, **options))
 
 
-_lock = threading.RLock()
-_loop: _Loop | None = None
+_loops: dict[tuple[int, object], _Loop] = {}
 _tasks: set[asyncio.Task[Any]] = set()  # asyncio itself keeps only weak references
 
 
-def _after_fork() -> None:
-    global _lock, _loop
-    if _loop:
-        _loop.inherited = True
-    _lock = threading.RLock()
-    _loop = None
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
-
-
 def loop() -> asyncio.AbstractEventLoop:
-    """Returns the thread's loop, and starts it at the first call in a process."""
-    global _loop
-    with _lock:
-        if not _loop:
-            fresh = _Loop(new_selector())
-            fresh.call_soon(Relay().attach_this_thread)
-            start_thread("fanfold", fresh.run_forever)
-            _loop = fresh
-        return _loop
+    """Returns the thread's loop, and starts it at the first call.
+
+    A server may load the program before it forks or lets gevent patch `threading`. A forked child lacks the thread,
+    and a native thread cannot work with patched sockets, so both need a new one. The process id shows a fork,
+    because uWSGI does not run Python's fork hooks. There is no lock, because a child could inherit it locked.
+    """
+    runtime = (os.getpid(), threading.Lock)
+    if running := _loops.get(runtime):
+        return running
+    fresh = _Loop()
+    first = _loops.setdefault(runtime, fresh)
+    if first is not fresh:
+        fresh.close()
+        return first
+    try:
+        fresh.call_soon(Relay().attach_this_thread)
+        start_thread("fanfold", fresh.run_forever)
+    except BaseException:
+        del _loops[runtime]
+        raise
+    return fresh
 
 
-def submit(work: Coroutine[Any, Any, T]) -> Future[T]:
+def submit(work: Coroutine[Any, Any, T]) -> futures.Future[T]:
     return asyncio.run_coroutine_threadsafe(work, loop())
 
 
 def call(work: Coroutine[Any, Any, T], timeout: float) -> T:
-    """Runs work that ends by itself within `timeout`, and returns its result."""
-    return submit(work).result(timeout + 1)
+    """Returns the result of work that ends by itself within `timeout`, and gives up if the thread does not run."""
+    result = submit(work)
+    try:
+        result.exception(min(timeout + OVERTIME, threading.TIMEOUT_MAX))
+    except futures.TimeoutError:
+        result.cancel()
+        text = f"no result in {timeout} s, because the library's thread is blocked; the call may have had its effect"
+        raise FanfoldError("uncertain", text) from None
+    return result.result()
 
 
 def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

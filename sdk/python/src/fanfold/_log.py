@@ -3,9 +3,9 @@
 import atexit
 import logging
 import os
+import queue
 import threading
 import traceback
-from queue import SimpleQueue
 
 from ._threads import start_thread
 
@@ -18,7 +18,8 @@ class Relay:
     def __init__(self) -> None:
         self._pid = os.getpid()
         self._source = threading.local()
-        self._records: SimpleQueue[logging.LogRecord | threading.Event] = SimpleQueue()
+        # The class is looked up now, because gevent may have replaced it. The native one would block all greenlets.
+        self._records: queue.SimpleQueue[logging.LogRecord | threading.Event] = queue.SimpleQueue()
         start_thread("fanfold-log", self._write)
         log.addFilter(self._divert)
         atexit.register(self._flush)

@@ -5,9 +5,10 @@ import signal
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from time import monotonic
 from types import FrameType
 from typing import Any
+
+from ._clock import monotonic
 
 ECHO = 1.0  # a signal to a process group comes twice if the parent also passes it on
 

@@ -31,32 +31,40 @@ type HTTPServer struct {
 	Logger    *slog.Logger
 	// Room returns how many connections the limit of open files leaves to the port.
 	Room func() int
+	// Socket is the listener below TLS, for Drain. It may be nil.
+	Socket net.Listener
+	// Dismissal is the body of the 503 response with which Drain ends an idle connection: a problem as in
+	// RFC 9457. If it is empty, the connection is only closed.
+	Dismissal string
 
-	server      *http.Server
-	connections atomic.Int64
-	refused     atomic.Int64 // the second in which a connection was last refused
-	unused      sync.Map     // has the net.Conn on which no request has come yet
-	strangers   Strangers
-	closing     atomic.Bool
-	done        sync.WaitGroup
+	server       *http.Server
+	listener     net.Listener
+	connections  atomic.Int64
+	lastAccepted atomic.Int64 // in nanoseconds since 1970
+	refused      atomic.Int64 // the second in which a connection was last refused
+	open         sync.Map     // from net.Conn to *httpConn
+	strangers    Strangers
+	stopped      atomic.Bool // the listener is closed, or about to be
+	draining     atomic.Bool // each response closes its connection
+	done         sync.WaitGroup
+	dismissals   sync.WaitGroup
 }
 
-// Serve begins to answer on a listener, and returns. Close closes the listener.
+// Serve begins to answer on a listener, and returns. Drain or Close closes the listener.
 func (s *HTTPServer) Serve(ln net.Listener) {
+	s.listener = ln
 	s.server = &http.Server{
-		Protocols: s.Protocols, Handler: s.Handler,
+		Protocols: s.Protocols, Handler: http.HandlerFunc(s.serveHTTP),
 		ReadTimeout: readWithin, WriteTimeout: writeWithin, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		ConnContext: s.addConnection,
 		ConnState: func(c net.Conn, state http.ConnState) {
 			s.countConnection(c, state)
-			s.noteUnused(c, state)
-		},
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return context.WithValue(ctx, admitKey{}, sync.OnceFunc(func() { s.strangers.Remove(c) }))
+			s.noteState(c, state)
 		},
 		ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelDebug),
 	}
 	s.done.Go(func() {
-		if err := s.server.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.server.Serve(ln); !s.stopped.Load() {
 			s.Logger.Error("the HTTP server has stopped: its port does not answer until the broker is restarted", "address", ln.Addr().String(), "cause", err)
 		}
 	})
@@ -69,12 +77,10 @@ func BeginAnswer(w http.ResponseWriter, status int) {
 	w.WriteHeader(status)
 }
 
-type admitKey struct{}
-
 // Admitted says that a request has a login, or needs none. Its connection is then not closed to make room.
 func Admitted(r *http.Request) {
-	if admit, ok := r.Context().Value(admitKey{}).(func()); ok {
-		admit()
+	if c := connOf(r); c != nil {
+		c.admit()
 	}
 }
 
@@ -96,15 +102,23 @@ func (s *HTTPServer) countConnection(c net.Conn, state http.ConnState) {
 	}
 }
 
-// noteUnused keeps the connections that Close has to close itself. Pools of clients and browsers open
-// them ahead, and Shutdown would wait more than five seconds for their first request.
-func (s *HTTPServer) noteUnused(c net.Conn, state http.ConnState) {
-	if state != http.StateNew {
-		s.unused.Delete(c)
-		return
-	}
-	if s.unused.Store(c, nil); s.closing.Load() {
-		_ = c.Close() // nothing was written
+// addConnection registers a connection that was just accepted, and returns the context of its requests.
+func (s *HTTPServer) addConnection(ctx context.Context, conn net.Conn) context.Context {
+	c := &httpConn{conn: conn, admit: sync.OnceFunc(func() { s.strangers.Remove(conn) })}
+	c.mu.since = time.Now()
+	s.lastAccepted.Store(c.mu.since.UnixNano())
+	s.open.Store(conn, c)
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+func (s *HTTPServer) noteState(conn net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateActive, http.StateIdle:
+		if c, ok := s.open.Load(conn); ok {
+			c.(*httpConn).setState(state)
+		}
+	case http.StateClosed, http.StateHijacked:
+		s.open.Delete(conn)
 	}
 }
 
@@ -119,13 +133,11 @@ func (s *HTTPServer) ConnectionMemory() int64 {
 	return s.connections.Load() * 40 << 10
 }
 
-// Close stops answering. Requests that have begun may finish until ctx ends. Then they are cut off,
+// Close drains the server, and stops it. Requests may finish until ctx ends. Then they are cut off,
 // as on the other ports. That is no error of the node.
 func (s *HTTPServer) Close(ctx context.Context) error {
-	s.closing.Store(true)
-	for c := range s.unused.Range {
-		_ = c.(net.Conn).Close() // nothing was written
-	}
+	s.Drain(ctx)
+	s.closeUnused()
 	err := s.server.Shutdown(ctx)
 	if err != nil && errors.Is(err, ctx.Err()) {
 		s.Logger.Info("HTTP requests are cut off, because the time to stop is over")
@@ -134,7 +146,7 @@ func (s *HTTPServer) Close(ctx context.Context) error {
 	if ctx.Err() != nil || err != nil {
 		err = errors.Join(err, s.server.Close())
 	}
-	s.done.Wait()
+	s.dismissals.Wait()
 	if err != nil {
 		return fmt.Errorf("close HTTP server: %w", err)
 	}

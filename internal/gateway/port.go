@@ -41,3 +41,11 @@ type Server interface {
 	// Close ends the connections in order until ctx ends, and then cuts them.
 	Close(ctx context.Context) error
 }
+
+// Listen opens a port that [HTTPServer.Drain] can close in order. Go would listen with Multipath TCP, whose
+// sockets take no filter.
+func Listen(ctx context.Context, address string) (net.Listener, error) {
+	var config net.ListenConfig
+	config.SetMultipathTCP(false)
+	return config.Listen(ctx, "tcp", address)
+}

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"container/list"
-	"crypto/tls"
 	"net"
 	"sync"
 	"time"
@@ -61,9 +60,6 @@ func (s *Strangers) CloseOldest() bool {
 	}
 	c := s.order.Remove(first).(stranger).conn
 	delete(s.places, c)
-	if encrypted, ok := c.(*tls.Conn); ok { // its own Close writes, and may wait for the client
-		c = encrypted.NetConn()
-	}
-	_ = c.Close() // it may be closed already
+	closeNow(c)
 	return true
 }

@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"errors"
 	"net"
+	"syscall"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/apply"
@@ -64,6 +66,15 @@ func (s *Server) applyOnce(ctx context.Context, w *declared.Wanted) error {
 type heldListener struct {
 	net.Listener
 	admitted, closing <-chan struct{}
+}
+
+// SyscallConn gives a gateway that drains its port the socket.
+func (l heldListener) SyscallConn() (syscall.RawConn, error) {
+	socket, ok := l.Listener.(syscall.Conn)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	return socket.SyscallConn()
 }
 
 func (l heldListener) Accept() (net.Conn, error) {

@@ -56,8 +56,7 @@ func (s *Server) listenGateway(ctx context.Context, cfg *Config, name string, se
 		g.TLS = certificates.Config
 	}
 	if given == nil {
-		var lc net.ListenConfig
-		if g.Listener, err = lc.Listen(ctx, "tcp", set.Address); err != nil {
+		if g.Listener, err = gateway.Listen(ctx, set.Address); err != nil {
 			return nil, listenError(fmt.Errorf("listen for %s: %w", label, err), "--"+name+"=HOST:PORT")
 		}
 	}

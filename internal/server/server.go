@@ -177,7 +177,7 @@ func (s *Server) serve(cfg *Config) {
 func (s *Server) admitClients(cfg *Config, api http.Handler) {
 	close(s.admitted)
 	if s.Web != nil {
-		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI)))
+		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI), s.Web.Closing()))
 		s.Web.SetManagement(api)
 		if cfg.Profiler { // http.api.anonymous opens the queues, and not this
 			s.Web.SetProfiler(httpapi.NewProfiler(s.Queues, s.webAnonymous(cfg, false), s.Web.Closing()))
@@ -229,8 +229,12 @@ func (s *Server) WaitReady(ctx context.Context) error {
 // drainWithin leaves time for Close within the 30 seconds that Kubernetes gives a pod by default.
 const drainWithin = 20 * time.Second
 
-// Drain lets the open requests of queues that push finish. It comes before Close, and the node serves meanwhile.
+// Drain has /readyz fail, and lets the open requests of queues that push finish. It comes before Close, and the
+// node serves meanwhile.
 func (s *Server) Drain() {
+	if s.Web != nil {
+		s.Web.Stopping()
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), drainWithin)
 	defer cancel()
 	s.pusher.Drain(ctx)
@@ -262,7 +266,10 @@ func (s *Server) close(ctx context.Context) error {
 	if s.Console != nil {
 		s.Console.Close()
 	}
+	var draining sync.WaitGroup
+	draining.Go(func() { s.drainWeb(ctx) })
 	errs := []error{s.closeGateways(ctx)}
+	draining.Wait()
 	if s.Queues != nil {
 		errs = append(errs, s.Exchanges.Close(ctx))
 		s.Queues.Close(ctx)
@@ -277,4 +284,17 @@ func (s *Server) close(ctx context.Context) error {
 		errs = append(errs, s.Node.Close())
 	}
 	return errors.Join(append(errs, s.audit.Close())...)
+}
+
+// drainWebWithin is the part of StopWithin in which the HTTP port still has all services. After it, publishes that
+// are being stored still finish, calls that manage queues are cancelled, and further requests get 503.
+const drainWebWithin = StopWithin / 2
+
+func (s *Server) drainWeb(ctx context.Context) {
+	if s.Web == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, drainWebWithin)
+	defer cancel()
+	s.Web.Drain(ctx)
 }

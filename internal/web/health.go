@@ -5,9 +5,16 @@ import "net/http"
 // Starting sets what /readyz says that the process waits for, until SetNode is called.
 func (s *Server) Starting(waitsFor string) { s.waitsFor.Store(&waitsFor) }
 
-// ready answers 200 if clients may come: the node is open, and both it and the broker are
+// Stopping has /readyz fail from now on, so that load balancers turn to other nodes while this one still serves.
+func (s *Server) Stopping() { s.stopping.Store(true) }
+
+// ready answers 200 if clients may come: the node is open and not stopping, and both it and the broker are
 // ready.
 func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
+	if s.stopping.Load() {
+		writeText(w, http.StatusServiceUnavailable, "stopping")
+		return
+	}
 	node := s.node.Load()
 	if node == nil {
 		text := "starting"

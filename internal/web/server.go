@@ -50,7 +50,8 @@ type Server struct {
 	console    atomic.Pointer[http.Handler] // nil until SetConsole
 	profiler   atomic.Pointer[http.Handler] // nil until SetProfiler
 	room       atomic.Pointer[func() int]   // nil until SetRoom
-	closing    chan struct{}                // closed when Close begins; it ends KEDA's streams
+	stopping   atomic.Bool                  // see Stopping
+	closing    chan struct{}                // see Closing
 	beginClose sync.Once
 }
 
@@ -66,8 +67,7 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	ln := cfg.Listener
 	if ln == nil {
-		var lc net.ListenConfig
-		if ln, err = lc.Listen(ctx, "tcp", cfg.Address); err != nil {
+		if ln, err = gateway.Listen(ctx, cfg.Address); err != nil {
 			return nil, fmt.Errorf("listen for HTTP: %w", err)
 		}
 	}
@@ -77,7 +77,10 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true) // for gRPC
-	s.server = gateway.HTTPServer{Handler: s.routes(), Protocols: protocols, Encrypted: access.certificates != nil, Logger: logger, Room: s.mostConnections}
+	s.server = gateway.HTTPServer{
+		Handler: s.routes(), Protocols: protocols, Encrypted: access.certificates != nil, Logger: logger, Room: s.mostConnections,
+		Socket: ln, Dismissal: notServed("the node is stopping; try again, or ask another node"),
+	}
 	s.server.Serve(access.secure(ln))
 	return s, nil
 }
@@ -116,7 +119,12 @@ func (s *Server) serveAPI(api *http.Handler, w http.ResponseWriter, r *http.Requ
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.Header().Set("Retry-After", "1")
 	w.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = io.WriteString(w, `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"`+detail+`","not_stored":true}`+"\n") // it does not matter if the client has left
+	_, _ = io.WriteString(w, notServed(detail)) // it does not matter if the client has left
+}
+
+// notServed returns the body of a 503 response to a request that has had no effect. detail needs no escapes in JSON.
+func notServed(detail string) string {
+	return `{"title":"Service Unavailable","status":503,"code":"unavailable","detail":"` + detail + `","not_stored":true}` + "\n"
 }
 
 // SetConsole gives the console all paths that have no other use.
@@ -125,7 +133,7 @@ func (s *Server) SetConsole(console http.Handler) { s.console.Store(&console) }
 // SetProfiler makes Go's profiles available.
 func (s *Server) SetProfiler(profiler http.Handler) { s.profiler.Store(&profiler) }
 
-// Closing returns a channel that is closed when Close begins.
+// Closing returns a channel that is closed when Drain or Close begins. It ends long polls and streams.
 func (s *Server) Closing() <-chan struct{} { return s.closing }
 
 // SetRoom lowers the number of connections to what room returns when one comes.
@@ -148,6 +156,13 @@ func writeText(w http.ResponseWriter, code int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
 	_, _ = io.WriteString(w, text+"\n") // it does not matter if the client has left
+}
+
+// Drain closes the port to new connections, and waits until the open ones have ended, or until ctx ends. Call it
+// while the node can still serve their requests.
+func (s *Server) Drain(ctx context.Context) {
+	s.beginClose.Do(func() { close(s.closing) })
+	s.server.Drain(ctx)
 }
 
 // Close stops answering. Requests that have begun may finish until ctx ends.

@@ -92,6 +92,7 @@ func Serve(port gateway.Port, cfg Config) *Server {
 		ln = tls.NewListener(ln, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return port.TLS(), nil }})
 	}
 	s.Handler, s.Logger, s.Room = s, port.Logger, port.Room
+	s.Socket = port.Listener
 	s.Serve(ln)
 	return s
 }

@@ -71,6 +71,7 @@ func (r *request) describeWorker(take *queueapi.Take) {
 
 func (r *request) take() error {
 	take := queueapi.Take{Max: r.most(1, queueapi.MaxBatch), Wait: r.duration("wait", r.text("wait")), Visibility: r.visibility(r.text("visibility"))}
+	take.EndWait = r.closing
 	r.describeWorker(&take)
 	if r.wrong != nil {
 		return r.wrong

@@ -79,11 +79,12 @@ type api struct {
 	queues    *queueapi.Service
 	admin     *inprocess.Service
 	anonymous gateway.Anonymous
+	closing   <-chan struct{}
 }
 
-// New returns the handler of the API.
-func New(queues *queueapi.Service, admin *inprocess.Service, anonymous gateway.Anonymous) http.Handler {
-	a := &api{queues: queues, admin: admin, anonymous: anonymous}
+// New returns the handler of the API. When closing is closed, takes stop waiting for jobs.
+func New(queues *queueapi.Service, admin *inprocess.Service, anonymous gateway.Anonymous, closing <-chan struct{}) http.Handler {
+	a := &api{queues: queues, admin: admin, anonymous: anonymous, closing: closing}
 	mux, methods := http.NewServeMux(), map[string][]string{}
 	for i := range routes {
 		r := &routes[i]

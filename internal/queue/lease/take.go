@@ -18,6 +18,8 @@ type Take struct {
 	Max        int           // jobs, from 1 to MaxJobs
 	Wait       time.Duration // how long to wait if there is no job
 	Visibility time.Duration // how long the lease lasts; 0: the group's lock duration
+	// EndWait, if it is not nil, ends Wait early when it is closed. Unlike the end of the context, it interrupts nothing else.
+	EndWait <-chan struct{}
 	// SameKey lets a queue with order by key give several jobs of one key, in their order and key by key.
 	// While one of them is leased, no other take gets a later job of that key.
 	SameKey bool
@@ -108,6 +110,9 @@ func (t *taking) wait(ctx context.Context, end time.Time) ([]Job, error) {
 		select {
 		case <-w.woken:
 		case <-timer.C:
+			t.leave(w, false)
+			return nil, nil
+		case <-t.EndWait:
 			t.leave(w, false)
 			return nil, nil
 		case <-ctx.Done():

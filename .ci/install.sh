@@ -120,6 +120,12 @@ install_postgres() {
   if ! PATH=$PATH:/usr/sbin command -v pgbouncer >/dev/null; then from_debian pgbouncer || true; fi
 }
 
+# install_nginx: the libraries' scenarios run it as a load balancer.
+install_nginx() { from_conda nginx nginx; }
+
+# install_uwsgi: the Python library is tested inside it. uWSGI embeds its own Python, which needs aiohttp.
+install_uwsgi() { from_conda uwsgi uwsgi python=3.12 aiohttp; }
+
 # from_debian PACKAGE... installs packages, but only as root on Debian, as in a container.
 # It may be called in a condition.
 from_debian() (

@@ -295,7 +295,9 @@ step_libraries() {
   for language in typescript python; do check bash .ci/libraries.sh "$language"; done
   check bash interop/libraries/setup.sh
   check install_postgres
-  PATH=$PATH:$cache/postgres/bin
+  check install_nginx
+  check install_uwsgi
+  PATH=$PATH:$cache/postgres/bin:$cache/nginx/sbin:$cache/uwsgi/bin # uWSGI comes last, because it has its own python3
   inside interop go_test ci ./libraries
 }
 

@@ -34,6 +34,7 @@ const (
 // cluster is three nodes with TLS, logins and ACLs.
 type cluster struct {
 	nodes         []*proctest.Process
+	commands      [][]string // that start the nodes
 	urls, brokers []string
 	dir           string
 	password      string          // of all users
@@ -73,7 +74,7 @@ var base64URL = base64.RawURLEncoding.EncodeToString
 
 func (c *cluster) writeSecrets(t *testing.T) {
 	must(t, os.WriteFile(c.file("password"), []byte(c.password), 0o600))
-	c.command(t, "cluster", "init-tls", c.file("tls"), "--nodes", "1,2,3", "--hosts", "127.0.0.1")
+	c.command(t, "cluster", "init-tls", c.file("tls"), "--nodes", "1,2,3", "--hosts", "127.0.0.1,fanfold.internal") // nginx verifies the name
 	ca, err := os.ReadFile(c.ca())
 	must(t, err)
 	trusted := x509.NewCertPool()
@@ -103,7 +104,7 @@ func (c *cluster) startNode(t *testing.T, id int, peers []string) {
 	secrets := c.file(fmt.Sprint("tls/node-", id))
 	c.brokers = append(c.brokers, kafka)
 	c.urls = append(c.urls, "https://"+web)
-	c.nodes = append(c.nodes, start(t, []string{
+	c.commands = append(c.commands, []string{
 		fanfold, "serve", "--secure", "--admin-password-file", c.file("password"), "--data-dir", c.file(fmt.Sprint("data-", id)),
 		"--node-id", fmt.Sprint(id), "--listen", kafka, "--http-listen", web,
 		"--peer-listen", peers[id-1], "--peer-tls", secrets, "--seeds", strings.Join(peers, ","),
@@ -114,14 +115,31 @@ func (c *cluster) startNode(t *testing.T, id int, peers []string) {
 		"--set", "sasl.oauthbearer.jwks.endpoint.url=file://" + c.file("keys.json"),
 		"--set", "sasl.oauthbearer.expected.issuer=test",
 		"--set", "sasl.oauthbearer.expected.audience=fanfold",
-	}))
+	})
+	c.nodes = append(c.nodes, start(t, c.commands[id-1]))
+}
+
+// restart stops a node in an orderly way, starts it again, and waits until it is ready.
+func (c *cluster) restart(t *testing.T, index int) {
+	must(t, c.nodes[index].Terminate())
+	awaitExit(t, c.nodes[index], 0)
+	c.nodes[index] = start(t, c.commands[index])
+	await(t, "the restarted node", func() bool {
+		status, _ := c.send(t, admin, http.MethodGet, c.urls[index]+"/readyz", "")
+		return status == http.StatusOK
+	})
 }
 
 // command runs the command line as the administrator.
 func (c *cluster) command(t *testing.T, args ...string) {
 	t.Helper()
+	c.commandWithInput(t, c.password+"\n", args...) // the password of a new user
+}
+
+func (c *cluster) commandWithInput(t *testing.T, input string, args ...string) {
+	t.Helper()
 	cmd := exec.CommandContext(t.Context(), fanfold, args...)
-	cmd.Stdin = strings.NewReader(c.password + "\n") // for a new user
+	cmd.Stdin = strings.NewReader(input)
 	cmd.Env = []string{
 		"HOME=" + c.dir, "FANFOLD_BROKERS=" + strings.Join(c.brokers, ","), "FANFOLD_TLS_CA=" + c.ca(),
 		"FANFOLD_USER=" + admin, "FANFOLD_PASSWORD=" + c.password,

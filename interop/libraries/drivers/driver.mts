@@ -13,8 +13,8 @@ const PAUSE = 100;
 const HOUR = 3_600_000;
 
 const plan = JSON.parse(process.argv[2]);
-const { urls, user, password, token, queue, group, concurrency } = plan;
-const client = new Fanfold({ urls, user, password, token, tls: { ca: readFileSync(plan.ca) }, traceparent: () => plan.traceparent });
+const { urls, user, password, password_file: passwordFile, token, queue, group, concurrency } = plan;
+const client = new Fanfold({ urls, user, password, passwordFile, token, tls: { ca: readFileSync(plan.ca) }, traceparent: () => plan.traceparent });
 
 function message({ task, text, bytes, key, id, delay, priority }: Planned) {
   return { data: task ?? text ?? Buffer.from(bytes ?? "", "base64"), key, id, delay: delay && delay * 1000, priority };

@@ -203,7 +203,6 @@ logged.wait()
         self.assertEqual(self.run_program(program, lambda _: next(answers, OK)), "")
         self.assertEqual([call["messages"][0]["value"] for call in self.calls], ["1", "2", "3"])
 
-    @patch("fanfold._publisher.SLOW", 0)
     @patch("fanfold._publisher.MAX_BATCH", 1)
     def test_only_other_keys_overtake_a_slow_publish(self):
         overtaken = threading.Event()
@@ -220,7 +219,6 @@ logged.wait()
         self.fake(answer).publish_batch("q", [Message(value, key=value[0]) for value in ("a1", "a2", "b1")])
         self.assertEqual(stored, ["b1", "a1", "a2"])
 
-    @patch("fanfold._leases.FIRST_ANSWER", 0.2)
     def test_an_answer_leaves_a_node_that_holds_it(self):
         passed = threading.Event()
         self.addCleanup(passed.set)

@@ -1,7 +1,8 @@
 import { FanfoldError } from "./errors.js";
-import { ACK, type Verdict } from "./job.js";
+import { ACK, NOT_STARTED, type Verdict } from "./job.js";
+import { OpenRequests, between, race, type Request } from "./requests.js";
 import { backoff, within } from "./timers.js";
-import { ATTEMPT_MS, type RequestOptions, type Transport } from "./transport.js";
+import type { Transport } from "./transport.js";
 import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
 
 const TICK_MS = 50;
@@ -10,13 +11,17 @@ const SHORTEST_VISIBILITY_MS = 1000;
 const FAILOVER_MS = 10_000;
 /** An extension also finds out whether the job is cancelled, so a long time-out must not make it rare. */
 const EXTEND_WITHIN_MS = 10_000;
+/** An extension is late after this fraction of its interval at most, so that several attempts fit before the lock ends. */
+const EXTEND_PATIENCE = 1 / 4;
+const MIN_EXTEND_PATIENCE_MS = 100;
+const URGENT_EXTENSIONS = 8;
 /** After so many failed requests a nack leaves out its stack trace, which a proxy may be refusing. */
 const DETAILS_WITHIN = 10;
 /** Most handlers return within this time after a shutdown has begun, and need no extension that reports it. */
 const ANNOUNCE_AFTER_MS = 200;
 /** A take waits for its acks. So it carries only those whose partition has answered within this time. */
 const FRESH_MS = 2000;
-/** A node that is cut off from the others would hold an answer for longer than a shutdown waits. Each attempt gets more time. */
+/** How long a shutdown waits for an abandon, and how long a failure occupies one of the MAX_OPEN_FAILURES slots. */
 export const FIRST_ANSWER_MS = 3000;
 /** Each reason or delay needs a request of its own, and each open request a connection. */
 const MAX_OPEN_FAILURES = 8;
@@ -97,6 +102,7 @@ function requestsOf(leases: Lease[], keyOf: (lease: Lease) => string): Lease[][]
 export class Leases {
   readonly held = new Set<Lease>();
   readonly #timer = setInterval(() => this.#tick(), TICK_MS);
+  readonly #requests = new OpenRequests();
   #unsent: Lease[] = [];
   #openFailures = 0;
   /** So many answers wait that the worker must take no more jobs. */
@@ -165,13 +171,18 @@ export class Leases {
 
   /** Sends the verdict that the leases share, until the broker accepts or refuses it. */
   async deliver(leases: Lease[], repeated: boolean): Promise<void> {
+    let requests = 0;
     for (let failures = 0; leases[0]?.verdict && !this.#closed; failures++) {
       const { action, ...fields } = leases[0].verdict;
       if (failures >= DETAILS_WITHIN) delete fields.error;
-      const timeoutMs = Math.min(FIRST_ANSWER_MS * (failures + 1), ATTEMPT_MS);
-      const errors = await this.#post(action, leases, fields, { timeoutMs });
+      const sending = leases;
+      const response = await race(() => {
+        requests++;
+        return this.#start(action, sending, fields);
+      });
+      const errors = this.#errorsOf(action, leases, response);
       for (const [i, lease] of leases.entries()) {
-        if (!errors[i]?.temporary) this.settled(lease, errors[i], repeated || failures > 0);
+        if (!errors[i]?.temporary) this.settled(lease, errors[i], repeated || requests > 1);
       }
       leases = leases.filter((lease) => this.held.has(lease));
       if (leases.length > 0) await backoff(failures);
@@ -179,8 +190,9 @@ export class Leases {
   }
 
   settled(lease: Lease, error: FanfoldError | undefined, repeated: boolean): void {
-    this.held.delete(lease);
-    if (!error || lease.stopped) return;
+    if (!this.held.delete(lease)) return;
+    // A job that has not started cannot run twice, and an abandon may already have returned it.
+    if (!error || lease.stopped || lease.verdict === NOT_STARTED) return;
     const doubt = repeated ? ", but an earlier attempt may have counted" : "";
     this.transport.warn(`the ${lease.verdict?.action} of job ${lease.taken.job} is refused${doubt}: ${error.message}`);
   }
@@ -192,19 +204,23 @@ export class Leases {
     void this.extend([lease]);
   }
 
-  /** Makes one attempt. If it is late, a tick makes another at the next node, without waiting for this one. */
+  /** Makes one attempt. If it is late, a tick makes another, without waiting for this one. */
   async extend(leases: Lease[]): Promise<void> {
     const sentAt = performance.now();
-    const { attempts, taken, start } = leases[0]!;
+    const { attempts, intervalMs, taken, start } = leases[0]!;
     const started = start === "reporting" ? true : undefined;
     const shuttingDown = !started && leases.every((lease) => lease.reportsShutdown) ? true : undefined;
+    const urgentMs = attempts < URGENT_EXTENSIONS ? Math.max(intervalMs * EXTEND_PATIENCE, MIN_EXTEND_PATIENCE_MS) : Infinity;
+    const lateAfterMs = Math.min(this.transport.lateAfterMs("extend"), urgentMs);
+    // With a fixed rhythm, a round-robin balancer could send every attempt to the same node.
+    const againAt = sentAt + lateAfterMs * between(1, 1.25);
     for (const lease of leases) {
       lease.attempts++;
-      lease.extendAt = sentAt + Math.min(lease.intervalMs / 2, 1000);
+      lease.extendAt = againAt;
     }
     const alone = started && leases[0]!.alone ? true : undefined;
     const fields = { visibility: duration("visibility", taken.visibility_ms), started, alone, shutting_down: shuttingDown };
-    const errors = await this.#post("extend", leases, fields, { skip: attempts });
+    const errors = this.#errorsOf("extend", leases, await this.#start("extend", leases, fields, lateAfterMs).response);
     for (const [i, lease] of leases.entries()) {
       const error = errors[i];
       if (!error) {
@@ -226,6 +242,7 @@ export class Leases {
   close(): void {
     this.#closed = true;
     clearInterval(this.#timer);
+    this.#requests.cancelAll();
     if (this.held.size > 0) this.transport.warn(`the answers for ${this.held.size} jobs are not confirmed; they may run again`);
   }
 
@@ -262,9 +279,12 @@ export class Leases {
     for (const leases of requests) void this.extend(leases);
   }
 
-  async #post(action: string, leases: Lease[], fields: object, attempt: RequestOptions): Promise<(FanfoldError | undefined)[]> {
+  #start(action: string, leases: Lease[], fields: object, lateAfterMs?: number): Request<{ results: Result[] }> {
     const body = JSON.stringify({ receipts: leases.map((lease) => lease.taken.receipt), ...fields });
-    const answer = await this.transport.send<{ results: Result[] }>("POST", this.path(`/${action}`), { body, ...attempt });
+    return this.#requests.add(this.transport.start("POST", this.path(`/${action}`), { body, lateAfterMs }));
+  }
+
+  #errorsOf(action: string, leases: Lease[], answer: { results: Result[] } | FanfoldError): (FanfoldError | undefined)[] {
     const errors = answer instanceof FanfoldError ? leases.map(() => answer) : answer.results.map(({ error }) => error && errorOf(error));
     const outage = errors.find((error) => error?.temporary);
     if (outage && !this.#closed) this.transport.warnSeldom(`${action}: ${outage.message}; trying again`);

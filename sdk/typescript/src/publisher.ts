@@ -1,8 +1,9 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FanfoldError } from "./errors.js";
 import type { Encoded } from "./message.js";
+import { OpenRequests, race, type Request } from "./requests.js";
 import { backoff, setPatientTimeout } from "./timers.js";
-import type { Transport } from "./transport.js";
+import { LAST_RESPONSE_MS, type Transport } from "./transport.js";
 import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, type Result } from "./wire.js";
 
 export interface Published {
@@ -28,8 +29,8 @@ export class BatchError extends FanfoldError {
 /** A message whose caller waits. */
 interface Pending extends Encoded {
   since: number;
-  /** It is in a request that has no answer yet. */
-  sending?: boolean;
+  /** Its open request. */
+  request?: Request<Response>;
   /** Its time is over, so the open request is its last one. */
   overdue?: boolean;
   /** Why an earlier attempt may have stored it. */
@@ -46,25 +47,29 @@ interface Stored extends Result {
   warning?: string;
 }
 
-/** The limit of a request with several messages. */
-const MAX_BYTES = 1 << 20;
-/** After this time a request no longer holds up the messages with other keys. */
-const SLOW_MS = 1000;
-const MAX_REQUESTS = 16;
+interface Response {
+  results: Stored[];
+}
+
+/** The limit of a request with several messages. nginx accepts 1 MiB by default. */
+const MAX_BYTES = 1_000_000;
+/** Enough for all the requests that a frozen node can hold until they time out. */
+const MAX_REQUESTS = 64;
 
 /**
  * The messages on their way to one topic. There is one request at a time, so they keep their order,
- * and those that come meanwhile share the next request. Only a slow request is overtaken, and only by other keys:
- * it may wait for a partition that has no leader. An outbox ends when it is empty.
+ * and those that come meanwhile share the next request. A late request holds up only the later messages
+ * with one of its keys. An outbox ends when it is empty.
  */
 export class Outbox {
   readonly done: Promise<void>;
   readonly #path: string;
   readonly #pending = new Set<Pending>();
-  /** The keys of the open requests. Messages without a key count as one key. */
-  readonly #busy = new Set<string | undefined>();
+  /** The request that each key waits for. Until that is late, messages without a key wait too. */
+  readonly #busy = new Map<string | undefined, Request<Response>>();
   /** The keys whose last attempt has failed. They share no request with the others. */
   readonly #failing = new Set<string | undefined>();
+  readonly #open = new OpenRequests();
   #requests = 0;
   #failures = 0;
   #onChange = () => {};
@@ -89,30 +94,97 @@ export class Outbox {
     await nextTurn(); // between two turns Node reads its sockets, and finds those that were closed while code blocked
     while (this.#pending.size > 0) {
       const batch = this.#requests < MAX_REQUESTS ? this.#nextBatch() : [];
-      let timer: NodeJS.Timeout | undefined;
       await new Promise<void>((resolve) => {
         if (batch[0]) {
-          timer = setTimeout(resolve, this.#failing.has(batch[0].key) ? 0 : SLOW_MS);
-          void this.#request(batch).then(resolve);
+          if (this.#failing.has(batch[0].key)) resolve();
+          void this.#request(batch, resolve);
         } else {
           this.#onChange = resolve;
         }
       });
-      clearTimeout(timer);
       await nextTurn();
     }
+    this.#open.cancelAll(); // nobody waits for these, so they must not keep the process alive
     ended();
   }
 
-  async #request(batch: Pending[]): Promise<void> {
+  /** Calls `proceed` when the request has ended or is late. */
+  async #request(batch: Pending[], proceed: () => void): Promise<void> {
+    const request = this.#open.add(this.#start(batch, Boolean(batch[0]!.doubt)));
+    const copies = new OpenRequests();
     this.#requests++;
-    for (const { key } of batch) this.#busy.add(key);
-    await this.#send(batch);
+    for (const message of batch) {
+      message.request = request;
+      this.#busy.set(message.key, request);
+    }
+    if (!(await request.inTime)) {
+      this.#release([undefined], request);
+      proceed();
+      void this.#sendCopies(batch, request, copies);
+    }
+    this.#record(batch, await request.response);
+    copies.cancelAll();
     if (batch.some(({ key }) => this.#failing.has(key))) await backoff(++this.#failures);
     else if (this.#failing.size === 0) this.#failures = 0;
-    for (const { key } of batch) this.#busy.delete(key);
     this.#requests--;
+    this.#release(batch.map(({ key }) => key), request);
+    proceed();
+  }
+
+  #release(keys: (string | undefined)[], request: Request<Response>): void {
+    for (const key of keys) {
+      if (this.#busy.get(key) === request) this.#busy.delete(key);
+    }
     this.#onChange();
+  }
+
+  /** Repeats the messages of a late request that have ids. Only the original can make a message fail. */
+  async #sendCopies(batch: Pending[], original: Request<Response>, open: OpenRequests): Promise<void> {
+    for (let failures = 0; original.result === undefined; failures++) {
+      const messages = this.#repeatable(batch);
+      if (messages.length === 0) return;
+      const errors = await this.#sendCopy(messages, original, open);
+      if (original.result !== undefined) return;
+      const waiting = new Set(batch.filter((message) => this.#pending.has(message)).map(({ key }) => key));
+      this.#release(batch.map(({ key }) => key).filter((key) => !waiting.has(key)), original);
+      if (waiting.size === 0) return original.cancel();
+      if (!errors.every((error) => error.temporary)) return;
+      await backoff(failures);
+    }
+  }
+
+  /** A copy must not overtake an earlier message that has the same key and no id. */
+  #repeatable(batch: Pending[]): Pending[] {
+    const blocked = new Set<string | undefined>();
+    return batch.filter((message) => {
+      if (!message.hasId && message.key !== undefined) blocked.add(message.key);
+      return message.hasId && !blocked.has(message.key) && this.#pending.has(message) && !message.overdue;
+    });
+  }
+
+  /** Finishes the messages that the copy stores, and returns the errors of the others. */
+  async #sendCopy(messages: Pending[], original: Request<Response>, open: OpenRequests): Promise<FanfoldError[]> {
+    const earlierDoubts = messages.map((message) => message.doubt);
+    for (const message of messages) message.doubt ??= new FanfoldError("uncertain", "a request has had no response");
+    let copies = 0;
+    const response = await race(() => {
+      copies++;
+      return open.add(this.#start(messages, true));
+    });
+    const errors: FanfoldError[] = [];
+    if (original.result !== undefined) return errors;
+    for (const [i, message] of messages.entries()) {
+      const result = response instanceof FanfoldError ? response : response.results[i]!;
+      const error = result instanceof FanfoldError ? result : result.error && errorOf(result.error);
+      if (!error) {
+        this.#answered(message, result as Stored);
+        continue;
+      }
+      errors.push(error);
+      // No copy is stored in these cases. A conflict means that repeats are refused.
+      if (error.code === "conflict" || (copies === 1 && error.code !== "uncertain")) message.doubt = earlierDoubts[i];
+    }
+    return errors;
   }
 
   #nextBatch(): Pending[] {
@@ -120,7 +192,7 @@ export class Outbox {
     let size = 0;
     for (const message of this.#pending) {
       const first = batch[0];
-      if (this.#busy.has(message.key)) continue;
+      if (message.request || this.#busy.has(message.key)) continue;
       if (first && this.#failing.has(first.key) !== this.#failing.has(message.key)) continue;
       size += message.size;
       const full = batch.length === MAX_BATCH || size > MAX_BYTES;
@@ -130,17 +202,19 @@ export class Outbox {
     return batch;
   }
 
-  async #send(batch: Pending[]): Promise<void> {
-    const first = batch[0]!;
+  #start(batch: Pending[], repeat: boolean): Request<Response> {
     // The broker refuses a repeat unless all queues of the topic would still find the duplicate.
-    const query = first.doubt ? `?repeat=${duration("repeat", performance.now() - first.since)}` : "";
+    const query = repeat ? `?repeat=${duration("repeat", performance.now() - batch[0]!.since)}` : "";
     const body = `{"messages":[${batch.map((message) => message.json).join()}]}`;
-    for (const message of batch) message.sending = true;
-    const answer = await this.transport.send<{ results: Stored[] }>("POST", this.#path + query, { body });
+    return this.transport.start("POST", this.#path + query, { body, repeatable: repeat });
+  }
+
+  #record(batch: Pending[], answer: Response | FanfoldError): void {
     for (const { key } of batch) this.#failing.delete(key);
     if (this.#failing.size === 0) this.#lastError = undefined;
     for (const [i, message] of batch.entries()) {
-      message.sending = false;
+      message.request = undefined;
+      if (!this.#pending.has(message)) continue;
       if (!(answer instanceof FanfoldError)) this.#answered(message, answer.results[i]!);
       else if (batch.length > 1 && ["invalid", "too_large"].includes(answer.code)) message.alone = true;
       else this.#failed(message, answer);
@@ -164,14 +238,15 @@ export class Outbox {
   }
 
   #expire(message: Pending): void {
-    if (message.sending && !message.overdue) {
+    if (message.request && !message.overdue) {
       // The answer may yet say for sure whether it is stored.
       message.overdue = true;
-      message.timer = setPatientTimeout(() => this.#expire(message), this.transport.timeoutMs);
+      message.timer = setPatientTimeout(() => this.#expire(message), LAST_RESPONSE_MS);
       return;
     }
-    const silence = new FanfoldError("unavailable", `no answer in ${this.transport.timeoutMs} ms`);
-    if (message.sending) message.doubt ??= silence;
+    const silence = new FanfoldError("unavailable", `no response in ${this.transport.timeoutMs} ms`);
+    if (message.request?.sent) message.doubt ??= silence;
+    else message.request?.cancel(); // it is still connecting, and must not store the message later
     this.#giveUp(message, this.#lastError ?? silence);
     this.#onChange();
   }

@@ -28,7 +28,8 @@ export async function until(condition: () => boolean, withinMs: number): Promise
   while (!condition() && performance.now() < deadline) await sleep(10);
 }
 
-/** Waits before the next attempt. */
-export function backoff(failures: number): Promise<void> {
-  return sleep(Math.min(25 * 2 ** failures, 1000) * (1 - Math.random() / 4));
+/** Waits before the next attempt, but no longer than `mostMs`. */
+export function backoff(failures: number, mostMs = Infinity): Promise<void> {
+  const ms = Math.min(25 * 2 ** failures, 1000) * (1 - Math.random() / 4);
+  return sleep(Math.max(0, Math.min(ms, mostMs)));
 }

@@ -3,16 +3,14 @@ import https from "node:https";
 import type { Socket } from "node:net";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf } from "./errors.js";
-import { backoff, setPatientTimeout, within } from "./timers.js";
+import { Login, type Credentials } from "./login.js";
+import { Request, ResponseTimes, race } from "./requests.js";
+import { backoff, setPatientTimeout } from "./timers.js";
 import { errorOf } from "./wire.js";
 
-export interface Connection {
+export interface Connection extends Credentials {
   /** The HTTP ports of some nodes. The default is http://localhost:9094. */
   urls?: string[] | undefined;
-  user?: string | undefined;
-  password?: string | undefined;
-  /** A bearer token. A function is called for each request, so it should cache its token. */
-  token?: string | (() => string | Promise<string>) | undefined;
   /** For https: `ca`, and `cert` with `key` to log in by certificate. */
   tls?: SecureContextOptions & { servername?: string } | undefined;
   /** How many milliseconds a call keeps trying. The default is 30,000. Workers never give up. */
@@ -28,33 +26,47 @@ export interface RequestOptions {
   withoutItems?: boolean;
   /** How long the broker is asked to hold the request. */
   waitMs?: number;
+  /** The default follows the latest response times. */
+  lateAfterMs?: number;
+  /** The request is cancelled after this time, even if its response is arriving. */
   timeoutMs?: number;
-  /** Asks the node that comes so many places after the current one. If that succeeds, it becomes the current one. */
-  skip?: number;
-  /** Keeps the request open if its node is left as silent, and gets the answer if one still comes. */
-  late?: (body: unknown) => void;
+  /** False if no copy can replace the request. */
+  repeatable?: boolean;
 }
 
-/** A node that cannot serve a request says so within 15 seconds. */
-export const ATTEMPT_MS = 20_000;
-/** After this time without an answer a node is probed, and the probe gets the same time. */
-const SILENCE_MS = 1000;
+/** How long a call waits beyond its timeout for a request that is already open. */
+export const LAST_RESPONSE_MS = 250;
+/** Calls such as declare vary too much in their work for the usual threshold. */
+const CALL_LATE_MS = 2000;
+/** A large request gets more time, at this rate. */
+const UPLOAD_BYTES_PER_MS = 250;
+const PROBE_WITHIN_MS = 1000;
 /** Shorter than the idle time of brokers and usual proxies, which would close a connection under a publish. */
 const IDLE_MS = 30_000;
 const REPEAT_WARNING_MS = 10_000;
-const TOKEN_MS = 10_000;
+
+const PROXY_ERRORS: Record<number, [code: string, explanation: string]> = {
+  408: ["uncertain", "a proxy timed out while reading the request"],
+  413: ["too_large", "the request is too large for a proxy; in nginx, raise client_max_body_size"],
+  429: ["throttled", "a proxy limits the rate of requests"],
+  502: ["uncertain", "a proxy could not reach a Fanfold node, or lost its connection to the node"],
+  503: ["uncertain", "a proxy has no Fanfold node available"],
+  504: ["uncertain", "a proxy timed out waiting for a Fanfold node"],
+};
 
 /** One address, with its connections. */
 class Endpoint {
   readonly url: URL;
   readonly agent: http.Agent;
-  /** A function for each open request, which gives it up. */
-  readonly open = new Set<(cause: Error) => void>();
+  /** Its open requests that no copy can replace. */
+  readonly unrepeatable = new Set<Pick<Request, "cancel">>();
   readonly #usedAt = new WeakMap<Socket, number>();
   /** At the last attempt it had a bad certificate, or was not Fanfold. */
   wrong = false;
-  answers = 0;
-  suspected = false;
+  /** How often the client has left it since its last useful response. */
+  departures = 0;
+  responses = 0;
+  probing = false;
 
   constructor(url: string, tls: Connection["tls"]) {
     if (!/^https?:\/\/[^@?#]+$/.test(url)) {
@@ -66,61 +78,42 @@ class Endpoint {
     this.agent = new (secure ? https : http).Agent({ ...tls, keepAlive: true, timeout: IDLE_MS });
   }
 
-  exchange(method: string, path: string, headers: http.OutgoingHttpHeaders, attempt: RequestOptions) {
-    return new Promise<{ status: number; text: string }>((resolve, reject) => {
+  /** Returns the text of the response, and records the progress in `attempt`. */
+  exchange<T>(attempt: Request<T>, method: string, path: string, headers: http.OutgoingHttpHeaders, body?: string) {
+    return new Promise<string>((resolve, reject) => {
+      if (attempt.result !== undefined) throw attempt.result; // it was cancelled while it waited for credentials
       const secure = this.url.protocol === "https:";
       const options = { method, headers, agent: this.agent, path: this.url.pathname.replace(/\/$/, "") + path };
       this.dropIdle(IDLE_MS); // the agent's own timer is late after the process has stood still
       const request = (secure ? https : http).request(this.url, options);
-      const expire = () => {
-        this.dropIdle(0); // a firewall that has forgotten this connection has forgotten them too
-        request.destroy(new Error("no answer in time"));
-      };
-      let timer = setPatientTimeout(expire, attempt.timeoutMs ?? ATTEMPT_MS);
-      let connected = request.reusedSocket;
+      attempt.sent = request.reusedSocket;
+      attempt.abort = () => request.destroy();
       const fail = (cause: NodeJS.ErrnoException) => {
-        let code = connected ? "uncertain" : "unavailable";
+        // A failed write means that the server has not got the whole request.
+        const unwritten = cause.code === "EPIPE" && attempt.status === 0;
+        let code = attempt.sent && !unwritten ? "uncertain" : "unavailable";
         const untrusted = (request.socket as TLSSocket | null)?.authorizationError;
-        const noHandshake = !connected && /^(EPROTO|ERR_SSL)/.test(cause.code ?? "");
+        const noHandshake = !attempt.sent && /^(EPROTO|ERR_SSL)/.test(cause.code ?? "");
         if (untrusted || noHandshake || /ALERT.*(CERTIFICATE|_CA)/.test(cause.code ?? "")) code = "tls";
         reject(new FanfoldError(code, `${this.url.origin}: ${textOf(cause)}`, { cause }));
       };
-      let late: RequestOptions["late"];
-      const giveUp = (cause: Error) => {
-        late = connected ? attempt.late : undefined;
-        if (!late) return request.destroy(cause);
-        request.socket?.unref(); // nobody waits for it, so it must not keep the process alive
-        timer.unref();
-        return fail(cause);
-      };
-      this.open.add(giveUp);
       request.on("socket", (socket) => {
         this.#usedAt.set(socket, Date.now());
-        if (!connected) socket.once(secure ? "secureConnect" : "connect", () => (connected = true));
+        if (!attempt.sent) socket.once(secure ? "secureConnect" : "connect", () => (attempt.sent = true));
       });
       request.on("response", (response) => {
         const parts: Buffer[] = [];
-        this.answers++;
+        this.responses++;
+        attempt.status = response.statusCode ?? 0;
         response.on("data", (part: Buffer) => {
-          if (parts.push(part) === 1) return;
-          // A large answer on a slow line is no silence.
-          this.answers++;
-          clearInterval(timer);
-          timer = setPatientTimeout(expire, ATTEMPT_MS).unref();
+          parts.push(part);
+          attempt.noteProgress();
         });
         response.on("error", fail);
-        response.on("end", () => {
-          const text = Buffer.concat(parts).toString();
-          late?.(parse(text));
-          resolve({ status: response.statusCode ?? 0, text });
-        });
+        response.on("end", () => resolve(Buffer.concat(parts).toString()));
       });
       request.on("error", fail);
-      request.on("close", () => {
-        clearInterval(timer);
-        this.open.delete(giveUp);
-      });
-      request.end(attempt.body);
+      request.end(body);
     });
   }
 
@@ -131,9 +124,11 @@ class Endpoint {
     }
   }
 
-  async probe(): Promise<this> {
-    await this.exchange("GET", "/healthz", {}, { timeoutMs: SILENCE_MS });
-    return this;
+  async isUp(): Promise<boolean> {
+    const probe: Request = new Request(this.url.origin, PROBE_WITHIN_MS, 0, () => probe.cancel());
+    const up = await this.exchange(probe, "GET", "/healthz", {}).then(() => true, () => false);
+    probe.finish(up);
+    return up;
   }
 }
 
@@ -149,31 +144,27 @@ function asOutage(cause: FanfoldError): FanfoldError {
   return new FanfoldError("unavailable", cause.message, { cause });
 }
 
-/** Sends requests to one node, and moves to another one when that fails or goes silent. */
+/** Sends requests to one node, and moves to another one when a request fails or is late. */
 export class Transport {
   readonly timeoutMs: number;
   readonly #nodes: Endpoint[];
-  readonly #basic: string | undefined;
-  readonly #token: Connection["token"];
+  readonly #login: Login;
+  readonly #times = new Map<string, ResponseTimes>();
   readonly #logger: NonNullable<Connection["logger"]>;
   readonly #warned = new Set<string>();
-  #current = 0;
+  #current: Endpoint;
   #succeeded = false;
-  #tokenRefusedAt: number | undefined;
   #closed = false;
 
   constructor(config: Connection) {
-    const { urls = ["http://localhost:9094"], user, password, token, tls, timeout, logger, ...rest } = config;
+    const { urls = ["http://localhost:9094"], user, password, passwordFile, token, tls, timeout, logger, ...rest } = config;
     refuseUnknown(rest);
     if (!Array.isArray(urls) || urls.length === 0) throw new TypeError("urls must be an array of at least one address");
-    if ((user === undefined) !== (password === undefined)) throw new TypeError("give both user and password");
-    if (user !== undefined && token !== undefined) throw new TypeError("give a password or a token, not both");
-    if (!["undefined", "string", "function"].includes(typeof token)) throw new TypeError("token must be a string or a function");
     if (logger && typeof logger.warn !== "function") throw new TypeError("logger must have a method warn, as console has");
     this.timeoutMs = checkInteger("timeout", timeout ?? 30_000, 1, MAX_TIMER_MS);
     this.#nodes = urls.map((url) => new Endpoint(url, tls));
-    this.#basic = user === undefined ? undefined : `Basic ${Buffer.from(`${user}:${password}`).toString("base64")}`;
-    this.#token = token;
+    this.#current = this.#nodes[0]!;
+    this.#login = new Login({ user, password, passwordFile, token }, this.timeoutMs);
     this.#logger = logger ?? console;
   }
 
@@ -189,24 +180,30 @@ export class Transport {
     this.warn(message);
   }
 
-  /** Makes one attempt. It returns its error, because each caller has its own rule for repeating. */
-  async send<T>(method: string, path: string, attempt: RequestOptions = {}): Promise<T | FanfoldError> {
-    if (this.#closed) return new FanfoldError("closed", "the client is closed");
-    const node = this.#nodes[(this.#current + (attempt.skip ?? 0)) % this.#nodes.length]!;
-    const watch = setInterval(() => void this.#leaveIfSilent(node), SILENCE_MS + (attempt.waitMs ?? 0));
-    try {
-      const { status, text } = await node.exchange(method, path, await this.#headers(attempt.headers), attempt);
-      if (status === 503) this.#leave(node);
-      if (status < 300 && attempt.skip) this.#current = this.#nodes.indexOf(node);
-      return this.#read(node, method === "POST" && !attempt.withoutItems, status, text) as T;
-    } catch (cause) {
-      let error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });
-      if (error.code === "tls") error = this.#wrongAddress(node, error);
-      if (error.temporary && error.code !== "throttled") this.#leave(node);
-      return error;
-    } finally {
-      clearInterval(watch);
-    }
+  /** Returns the time after which a request for an action, such as "extend", is late. */
+  lateAfterMs(action: string, leastMs?: number): number {
+    return this.#timesOf(action).lateAfterMs(leastMs);
+  }
+
+  /** Starts one attempt at the current node. */
+  start<T>(method: string, path: string, options: RequestOptions = {}): Request<T> {
+    const node = this.#current;
+    const { body = "", waitMs = 0, timeoutMs, repeatable = true } = options;
+    const times = this.#timesOf(method === "POST" ? path.split("?")[0]!.split("/").pop()! : method);
+    const extraMs = waitMs + Buffer.byteLength(body) / UPLOAD_BYTES_PER_MS;
+    const request: Request<T> = new Request(node.url.origin, options.lateAfterMs ?? times.lateAfterMs(), extraMs, () => this.#onLate(node, request));
+    const timer = timeoutMs === undefined ? undefined : setPatientTimeout(() => request.cancel(), timeoutMs);
+    const startedAt = performance.now();
+    if (!repeatable) node.unrepeatable.add(request);
+    void this.#attempt(node, request, method, path, options);
+    void request.response.finally(() => {
+      clearInterval(timer);
+      node.unrepeatable.delete(request);
+      const elapsedMs = performance.now() - startedAt;
+      // A take that ends before its wait is over reveals nothing about the broker's speed.
+      if (request.status > 0 && request.status < 500 && elapsedMs >= waitMs) times.add(elapsedMs - extraMs);
+    });
+    return request;
   }
 
   /**
@@ -215,14 +212,18 @@ export class Transport {
    */
   async call<T>(method: string, path: string, body?: string, { repeatable = true } = {}): Promise<T> {
     const deadline = performance.now() + this.timeoutMs;
+    const lateAfterMs = Math.max(CALL_LATE_MS, this.lateAfterMs(method));
+    const start = () => {
+      const timeoutMs = deadline + LAST_RESPONSE_MS - performance.now();
+      return this.start<T>(method, path, { body, timeoutMs, lateAfterMs, repeatable, withoutItems: true });
+    };
     for (let failures = 0; ; failures++) {
-      const timeoutMs = Math.min(ATTEMPT_MS, deadline - performance.now());
-      const answer = await this.send<T>(method, path, { body, timeoutMs, withoutItems: true });
-      if (!(answer instanceof FanfoldError)) return answer;
-      if (!answer.temporary || (answer.code === "uncertain" && !repeatable)) throw answer;
-      this.warnSeldom(`${answer.message}; trying again`);
-      await backoff(failures);
-      if (performance.now() >= deadline) throw answer;
+      const result = await (repeatable ? race(start) : start().response);
+      if (!(result instanceof FanfoldError)) return result;
+      if (!result.temporary || (result.code === "uncertain" && !repeatable)) throw result;
+      this.warnSeldom(`${result.message}; trying again`);
+      await backoff(failures, deadline - performance.now());
+      if (performance.now() >= deadline) throw result;
     }
   }
 
@@ -231,19 +232,37 @@ export class Transport {
     for (const node of this.#nodes) node.agent.destroy();
   }
 
-  async #headers(extra: http.OutgoingHttpHeaders | undefined): Promise<http.OutgoingHttpHeaders> {
-    const headers: http.OutgoingHttpHeaders = { "content-type": "application/json", "user-agent": "fanfold-typescript", ...extra };
-    if (this.#basic) headers.authorization = this.#basic;
-    if (this.#token === undefined) return headers;
-    let token;
+  #timesOf(action: string): ResponseTimes {
+    const times = this.#times.get(action) ?? new ResponseTimes();
+    this.#times.set(action, times);
+    return times;
+  }
+
+  async #attempt<T>(node: Endpoint, request: Request<T>, method: string, path: string, options: RequestOptions): Promise<void> {
+    const exchange = async (authorization: string | undefined) => {
+      if (this.#closed) throw new FanfoldError("closed", "the client is closed");
+      const headers = { "content-type": "application/json", "user-agent": "fanfold-typescript", ...options.headers, ...(authorization && { authorization }) };
+      const text = await node.exchange(request, method, path, headers, options.body);
+      if (request.status === 401) request.sent = false; // it was not carried out
+      return text;
+    };
     try {
-      token = typeof this.#token === "function" ? await within(Math.min(TOKEN_MS, this.timeoutMs), this.#token()) : this.#token;
+      const authorization = await this.#login.authorization();
+      let text = await exchange(authorization);
+      if (request.status === 401 && (await this.#login.hasNewPassword(authorization))) {
+        request.status = 0;
+        text = await exchange(await this.#login.authorization());
+      }
+      if (request.status < 500) node.departures = 0;
+      else this.#leave(node);
+      request.finish(this.#read(node, method === "POST" && !options.withoutItems, request.status, text) as T);
     } catch (cause) {
-      throw new FanfoldError("unavailable", `get a token: ${textOf(cause)}`, { cause });
+      if (request.result !== undefined) return; // it was cancelled
+      let error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });
+      if (error.code === "tls") error = this.#wrongAddress(node, error);
+      if (error.temporary && error.code !== "throttled") this.#leave(node);
+      request.finish(error);
     }
-    if (typeof token !== "string") throw new TypeError("the token function must return a string");
-    headers.authorization = `Bearer ${token.trim()}`;
-    return headers;
   }
 
   /** Returns the JSON of a success or of a batch, which has a result for each item. Throws other answers. */
@@ -252,15 +271,15 @@ export class Transport {
     node.wrong = false;
     if (hasItems ? Array.isArray(body?.results ?? body?.messages) : body && status < 300) {
       this.#succeeded = true;
-      this.#tokenRefusedAt = undefined;
+      this.#login.noteAccepted();
       return body;
     }
-    if (body?.code && body.detail) throw status === 401 ? this.#refusedLogin(errorOf(body)) : errorOf(body);
+    if (body?.code && body.detail) throw status === 401 ? this.#login.judgeRefusal(errorOf(body)) : errorOf(body);
+    const known = PROXY_ERRORS[status];
+    if (known) throw new FanfoldError(known[0], `${node.url.origin} returned ${status}: ${known[1]}`);
     const message = `${node.url.origin} answers ${status}, and not as Fanfold 0.5 or later does: ${text.slice(0, 200).trim()}`;
-    if (status === 413) throw new FanfoldError("too_large", message);
-    if (status === 429) throw new FanfoldError("throttled", message);
     if (status >= 500) throw new FanfoldError("uncertain", message);
-    if (this.#succeeded) throw new FanfoldError(status < 300 || status === 408 ? "uncertain" : "unavailable", message);
+    if (this.#succeeded) throw new FanfoldError(status < 300 ? "uncertain" : "unavailable", message);
     throw this.#wrongAddress(node, new FanfoldError("invalid", message));
   }
 
@@ -272,30 +291,31 @@ export class Transport {
     return error;
   }
 
-  /** A token function gets some time to come up with a fresh token. */
-  #refusedLogin(error: FanfoldError): FanfoldError {
-    if (typeof this.#token !== "function") return error;
-    this.#tokenRefusedAt ??= performance.now();
-    return performance.now() - this.#tokenRefusedAt < this.timeoutMs ? asOutage(error) : error;
-  }
-
+  /** Moves to the next node, and passes over those that have failed more often. */
   #leave(node: Endpoint): void {
-    if (this.#nodes[this.#current] === node) this.#current = (this.#current + 1) % this.#nodes.length;
+    if (this.#current !== node || this.#nodes.length === 1) return;
+    node.departures++;
+    const index = this.#nodes.indexOf(node);
+    const others = [...this.#nodes.slice(index + 1), ...this.#nodes.slice(0, index)];
+    this.#current = others.reduce((best, other) => (other.departures < best.departures ? other : best));
   }
 
-  /** A machine without power closes no connection. A node that is only slow still answers the probe. */
-  async #leaveIfSilent(node: Endpoint): Promise<void> {
-    if (node.suspected || this.#nodes.length === 1) return;
-    const answers = node.answers;
+  #onLate<T>(node: Endpoint, request: Request<T>): void {
+    if (!request.late) {
+      this.#leave(node);
+      node.dropIdle(0); // a firewall that has forgotten this connection has forgotten them too
+    }
+    if (node.unrepeatable.has(request) && !node.probing && this.#nodes.length > 1) void this.#cancelIfDown(node);
+  }
+
+  /** Spares the callers of unrepeatable requests a long wait. A node that is only slow passes the health check. */
+  async #cancelIfDown(node: Endpoint): Promise<void> {
+    const responses = node.responses;
     const others = this.#nodes.filter((other) => other !== node);
-    node.suspected = true;
-    const alive = await node
-      .probe()
-      .catch(() => Promise.any(others.map((other) => other.probe())))
-      .catch(() => undefined);
-    node.suspected = false;
-    if (!alive || node.answers !== answers) return;
-    this.#current = this.#nodes.indexOf(alive);
-    for (const giveUp of node.open) giveUp(new Error("the node is silent"));
+    node.probing = true;
+    const down = !(await node.isUp()) && (await Promise.all(others.map((other) => other.isUp()))).includes(true);
+    node.probing = false;
+    if (!down || node.responses !== responses) return;
+    for (const request of node.unrepeatable) request.cancel("the node does not respond");
   }
 }

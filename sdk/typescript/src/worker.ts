@@ -98,7 +98,7 @@ export class Worker<T> implements Participant {
     this.#graceMs = checkInteger("grace", grace, 0, MAX_TIMER_MS);
     this.#decode = decode;
     this.#leases = new Leases(transport, path);
-    this.#takes = new Takes(transport, topic, path, this.#leases);
+    this.#takes = new Takes(transport, topic, path, this.#leases, (leases) => this.#start(leases));
   }
 
   stop(cause: string, graceMs = Infinity): void {

@@ -186,7 +186,7 @@ test("jobs from a node of Fanfold 0.5 that was left as silent go back unstarted"
   await once(silent.listen(0, "127.0.0.1"), "listening");
   t.after(() => silent.close().closeAllConnections());
   const { urls, calls } = await fake(t, (call) => {
-    if (!held.writableEnded) held.end(JSON.stringify(jobs(90_000, "a")));
+    if (call.action === "abandon" && !held.writableEnded) held.end(JSON.stringify(jobs(90_000, "a")));
     if (call.action === "take") return jobs(90_000);
     if (call.action === "abandon") return problem(404, "not_found");
     void queue.close();

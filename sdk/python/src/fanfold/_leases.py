@@ -3,18 +3,20 @@
 import asyncio
 import json
 import math
+import random
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Hashable
-from contextlib import nullcontext
 from dataclasses import asdict
-from time import monotonic
+from functools import partial
 from typing import Literal, NamedTuple
 
 from ._background import spawn
+from ._clock import monotonic
 from ._history import JobError
 from ._log import log
-from ._transport import ATTEMPT, Transport, backoff
+from ._requests import OpenRequests, Request, race
+from ._transport import Transport, backoff
 from ._wire import MAX_BATCH, FanfoldError, Json, chunks, duration, errors_of
 
 # For a job that is made for a test, or is only given back: see broker_too_old.
@@ -23,9 +25,13 @@ USUAL_VISIBILITY_MS = 30_000
 FAILOVER = 10.0
 # An extension also finds out whether the job is cancelled, so a long time-out must not make it rare.
 EXTEND_WITHIN = 10.0
+# An extension is late after this fraction of its interval at most, so that several attempts fit before the lock ends.
+EXTEND_PATIENCE = 1 / 4
+MIN_EXTEND_PATIENCE = 0.1
+URGENT_EXTENSIONS = 8
 # A take waits for its acks. So it carries only those whose partition has answered within this time.
 FRESH = 2.0
-# A node that is cut off from the others would hold an answer for longer than a shutdown waits.
+# How long a shutdown waits for an abandon, and how long a failure occupies one of the MAX_OPEN_FAILURES slots.
 FIRST_ANSWER = 3.0
 # Each reason needs a request of its own, and each open request a connection.
 MAX_OPEN_FAILURES = 8
@@ -135,6 +141,7 @@ class Leases:
         self._path = path
         self._unsent: list[Lease] = []
         self._open_failures = asyncio.Semaphore(MAX_OPEN_FAILURES)
+        self._requests = OpenRequests()
         self._closed = False
 
     def add(self, taken: Json, sent_at: float, outcomes: bool) -> Lease:
@@ -162,29 +169,42 @@ class Leases:
 
     def flush(self) -> None:
         for leases in _requests_of(self._unsent, lambda lease: lease.verdict):
-            spawn(self.deliver(leases, repeated=False))
+            spawn(self.deliver(leases, repeated=False) if leases[0].verdict is ACK else self._deliver_failure(leases))
         self._unsent = []
+
+    async def _deliver_failure(self, leases: list[Lease]) -> None:
+        async with self._open_failures:
+            # A slow one continues, but gives up its slot: its partition may have no leader.
+            await asyncio.wait([spawn(self.deliver(leases, repeated=False))], timeout=FIRST_ANSWER)
 
     async def deliver(self, leases: list[Lease], repeated: bool) -> None:
         """Sends the verdict that the leases share, until the broker accepts or refuses it."""
         failures = 0
+        requests = 0
+
+        def start(verdict: Verdict) -> Request:
+            nonlocal requests
+            requests += 1
+            return self._start(leases, **verdict._asdict())
+
         while leases and (verdict := leases[0].verdict) and not self._closed:
-            timeout = min(FIRST_ANSWER * (failures + 1), ATTEMPT)
             if failures >= DETAILS_WITHIN:
                 verdict = verdict._replace(error=None)
-            async with nullcontext() if verdict is ACK else self._open_failures:
-                errors = await self._post(leases, timeout=timeout, **verdict._asdict())
+            errors = self._errors(leases, verdict.action, await race(partial(start, verdict)))
             for lease, error in zip(leases, errors, strict=True):
                 if not (error and error.temporary):
-                    self.settled(lease, error, repeated or failures > 0)
+                    self.settled(lease, error, repeated or requests > 1)
             leases = [lease for lease in leases if lease in self.held]
             if leases:
                 await backoff(failures)
                 failures += 1
 
     def settled(self, lease: Lease, error: FanfoldError | None, repeated: bool) -> None:
-        self.held.discard(lease)
-        if error and not lease.given_up:
+        if lease not in self.held:
+            return
+        self.held.remove(lease)
+        # A job that has not started cannot run twice, and an abandon may already have returned it.
+        if error and not lease.given_up and lease.verdict is not NOT_STARTED:
             doubt = ", but an earlier attempt may have counted" if repeated else ""
             log.warning("the answer for job %s is refused%s: %s", lease.name, doubt, error)
 
@@ -215,19 +235,30 @@ class Leases:
         spawn(self.extend([lease]))
 
     async def extend(self, leases: list[Lease]) -> None:
-        """Makes one attempt. If it is late, another is due at the next node, without waiting for this one."""
+        """Makes one attempt. If it is late, another is due, without waiting for this one."""
         sent_at = monotonic()
-        skip = leases[0].attempts
+        late_after = self._transport.late_after("extend")
+        if leases[0].attempts < URGENT_EXTENSIONS:
+            late_after = min(late_after, max(leases[0].interval * EXTEND_PATIENCE, MIN_EXTEND_PATIENCE))
+        # With a fixed rhythm, a round-robin balancer could send every attempt to the same node.
+        again_at = sent_at + late_after * random.uniform(1, 1.25)
         started = all(lease.start == "reporting" for lease in leases) or None
         for lease in leases:
             lease.attempts += 1
-            lease.extend_at = sent_at + min(lease.interval / 2, 1)
+            lease.extend_at = again_at
         visibility = duration("visibility", leases[0].visibility)
         shutting_down = (self.shutdown.is_set() and not started and all(lease.outcomes for lease in leases)) or None
         alone = (started and leases[0].alone) or None
-        errors = await self._post(
-            leases, "extend", skip, visibility=visibility, started=started, alone=alone, shutting_down=shutting_down
+        request = self._start(
+            leases,
+            "extend",
+            late_after,
+            visibility=visibility,
+            started=started,
+            alone=alone,
+            shutting_down=shutting_down,
         )
+        errors = self._errors(leases, "extend", await request.response())
         for lease, error in zip(leases, errors, strict=True):
             if not error:
                 lease.attempts = 0
@@ -246,17 +277,17 @@ class Leases:
 
     def close(self) -> None:
         self._closed = True
+        self._requests.cancel_all()
         if self.held:
             log.warning("the answers for %d jobs are not confirmed; they may run again", len(self.held))
 
-    async def _post(
-        self, leases: list[Lease], action: str, skip: int = 0, timeout: float = ATTEMPT, **fields: object
-    ) -> list[FanfoldError | None]:
+    def _start(self, leases: list[Lease], action: str, late_after: float | None = None, **fields: object) -> Request:
         body = {name: value for name, value in fields.items() if value is not None}
         body["receipts"] = [lease.taken["receipt"] for lease in leases]
-        answer = await self._transport.send(
-            "POST", self._path(f"/{action}"), json.dumps(body, default=asdict), skip=skip, timeout=timeout
-        )
+        text = json.dumps(body, default=asdict)
+        return self._requests.add(self._transport.start("POST", self._path(f"/{action}"), text, late_after=late_after))
+
+    def _errors(self, leases: list[Lease], action: str, answer: Json | FanfoldError) -> list[FanfoldError | None]:
         errors: list[FanfoldError | None]
         errors = [answer] * len(leases) if isinstance(answer, FanfoldError) else errors_of(answer["results"])
         outage = next((error for error in errors if error and error.temporary), None)

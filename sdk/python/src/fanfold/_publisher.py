@@ -3,17 +3,18 @@
 import asyncio
 from collections import OrderedDict
 from dataclasses import dataclass
-from time import monotonic
 from urllib.parse import quote
 
 from ._background import spawn
+from ._clock import monotonic
 from ._message import Encoded
-from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, FanfoldError, Json, broker_too_old, duration, error_of
+from ._requests import Request, race
+from ._transport import LAST_RESPONSE, Transport, backoff
+from ._wire import MAX_BATCH, FanfoldError, Json, broker_too_old, duration, error_of, errors_of
 
-MAX_BYTES = 1_000_000  # of a request with several messages
-SLOW = 1.0  # after this time a request no longer holds up the messages with other keys
-MAX_REQUESTS = 16
+MAX_BYTES = 1_000_000  # of a request with several messages; nginx accepts 1 MiB by default
+MAX_REQUESTS = 64  # enough for all the requests that a frozen node can hold until they time out
+NO_KEY = repr(None)
 
 
 @dataclass(frozen=True)
@@ -49,16 +50,25 @@ class Pending:
         self.overdue = False  # its time is over, so the open request is its last one
         self.has_id = message.has_id
         self.since = monotonic()
-        self.sending = False  # it is in a request that has no answer yet
+        self.request: Request | None = None  # its open request
         self.doubt: FanfoldError | None = None  # why an earlier attempt may have stored it
         self.alone = False  # it shared a request that was refused as a whole
+
+
+def _outcome(response: Json | FanfoldError, count: int) -> list[Json] | FanfoldError:
+    """Returns a result for each message, or the error of the whole request."""
+    if isinstance(response, FanfoldError):
+        return response
+    if len(response.get("results", ())) != count:
+        return FanfoldError("uncertain", f"the server does not answer as Fanfold does: {str(response)[:200]}")
+    return list(response["results"])
 
 
 class Outbox:
     """The messages on their way to one topic.
 
     There is one request at a time, so they keep their order, and those that come meanwhile share the next one.
-    Only a slow request is overtaken, and only by other keys: it may wait for a partition that has no leader.
+    A late request holds up only the later messages with one of its keys.
     """
 
     def __init__(self, transport: Transport, topic: str) -> None:
@@ -67,7 +77,7 @@ class Outbox:
         self._topic = topic
         self._path = f"/v1/topics/{quote(topic, safe='')}/batch"
         self._sender: asyncio.Task[None] | None = None
-        self._busy: set[str] = set()  # the keys of the open requests; messages without a key count as one key
+        self._busy: dict[str, Request] = {}  # the request that each key waits for; until it is late, NO_KEY does too
         self._failing: set[str] = set()  # the keys whose last attempt has failed; they share no request with others
         self._requests = 0
         self._failures = 0
@@ -82,7 +92,7 @@ class Outbox:
         if not self._sender or self._sender.done():
             self._sender = spawn(self._run())
         timeout = self._transport.config.timeout
-        timers = [loop.call_later(after, self._expire, messages) for after in (timeout, 2 * timeout)]
+        timers = [loop.call_later(after, self._expire, messages) for after in (timeout, timeout + LAST_RESPONSE)]
         try:
             return [await result for result in results.values()]
         finally:
@@ -96,32 +106,95 @@ class Outbox:
             batch = self._next_batch() if self._requests < MAX_REQUESTS else []
             if batch:
                 self._requests += 1
+                request = self._start(batch, repeat=bool(batch[0].doubt))
                 for message in batch:
-                    message.sending = True
-                    self._busy.add(message.key)
-                await asyncio.wait([spawn(self._request(batch))], timeout=0 if batch[0].key in self._failing else SLOW)
+                    message.request = request
+                    self._busy[message.key] = request
+                proceed = asyncio.Event()
+                spawn(self._follow(batch, request, proceed))
+                if batch[0].key not in self._failing:
+                    await proceed.wait()
             else:
                 self._changed.clear()
                 await self._changed.wait()
 
-    async def _request(self, batch: list[Pending]) -> None:
+    async def _follow(self, batch: list[Pending], request: Request, proceed: asyncio.Event) -> None:
+        """Sets `proceed` when the request has ended or is late."""
         keys = {message.key for message in batch}
-        await self._send(batch)
+        if not await request.in_time():
+            self._release({NO_KEY}, request)
+            proceed.set()
+            copies = spawn(self._send_copies(batch, request))
+            await request.response()
+            copies.cancel()
+        self._record(batch, _outcome(request.result.result(), len(batch)))
         if keys & self._failing:
             self._failures += 1
             await backoff(self._failures)
         elif not self._failing:
             self._failures = 0
             self._last_error = None
-        self._busy -= keys
         self._requests -= 1
+        self._release(keys, request)
+        proceed.set()
+
+    def _release(self, keys: set[str], request: Request) -> None:
+        for key in keys:
+            if self._busy.get(key) is request:
+                del self._busy[key]
         self._changed.set()
+
+    async def _send_copies(self, batch: list[Pending], original: Request) -> None:
+        """Repeats the messages of a late request that have ids. Only the original can make a message fail."""
+        failures = 0
+        while messages := self._repeatable(batch):
+            errors = await self._send_copy(messages)
+            waiting = {message.key for message in batch if message in self.pending}
+            self._release({message.key for message in batch} - waiting, original)
+            if not waiting:
+                original.cancel()
+            if not all(error.temporary for error in errors):
+                return
+            await backoff(failures)
+            failures += 1
+
+    def _repeatable(self, batch: list[Pending]) -> list[Pending]:
+        """A copy must not overtake an earlier message that has the same key and no id."""
+        messages = []
+        blocked = set()
+        for message in batch:
+            if not message.has_id and message.key != NO_KEY:
+                blocked.add(message.key)
+            if message.has_id and message.key not in blocked and message in self.pending and not message.overdue:
+                messages.append(message)
+        return messages
+
+    async def _send_copy(self, messages: list[Pending]) -> list[FanfoldError]:
+        """Finishes the messages that the copy stores, and returns the errors of the others."""
+        copies = 0
+
+        def start() -> Request:
+            nonlocal copies
+            copies += 1
+            return self._start(messages, repeat=True)
+
+        earlier_doubts = [message.doubt for message in messages]
+        for message in messages:
+            message.doubt = message.doubt or FanfoldError("uncertain", "a request has had no response")
+        outcome = _outcome(await race(start), len(messages))
+        errors = [outcome] * len(messages) if isinstance(outcome, FanfoldError) else errors_of(outcome)
+        for i, (message, error) in enumerate(zip(messages, errors, strict=True)):
+            if not error and isinstance(outcome, list):
+                self._answered(message, outcome[i])
+            elif error and (error.code == "conflict" or (copies == 1 and error.code != "uncertain")):
+                message.doubt = earlier_doubts[i]  # no copy is stored; a conflict means that repeats are refused
+        return [error for error in errors if error]
 
     def _next_batch(self) -> list[Pending]:
         batch: list[Pending] = []
         size = 0
         for message in self.pending:
-            if message.key in self._busy:
+            if message.request or message.key in self._busy:
                 continue
             if batch and (batch[0].key in self._failing) != (message.key in self._failing):
                 continue
@@ -132,22 +205,24 @@ class Outbox:
             batch.append(message)
         return batch
 
-    async def _send(self, batch: list[Pending]) -> None:
+    def _start(self, batch: list[Pending], repeat: bool) -> Request:
         # The broker refuses a repeat unless all queues of the topic would still find the duplicate.
-        query = f"?repeat={duration('repeat', monotonic() - batch[0].since)}" if batch[0].doubt else ""
+        query = f"?repeat={duration('repeat', monotonic() - batch[0].since)}" if repeat else ""
         body = '{"messages":[' + ",".join(message.json for message in batch) + "]}"
-        answer = await self._transport.send("POST", self._path + query, body)
-        if not isinstance(answer, FanfoldError) and len(answer.get("results", ())) != len(batch):
-            answer = FanfoldError("uncertain", f"the server does not answer as Fanfold does: {str(answer)[:200]}")
+        return self._transport.start("POST", self._path + query, body, repeatable=repeat)
+
+    def _record(self, batch: list[Pending], outcome: list[Json] | FanfoldError) -> None:
         self._failing.difference_update(message.key for message in batch)
         for i, message in enumerate(batch):
-            message.sending = False
-            if not isinstance(answer, FanfoldError):
-                self._answered(message, answer["results"][i])
-            elif len(batch) > 1 and not message.overdue and answer.code in ("invalid", "too_large"):
+            message.request = None
+            if message not in self.pending:
+                continue
+            if not isinstance(outcome, FanfoldError):
+                self._answered(message, outcome[i])
+            elif len(batch) > 1 and not message.overdue and outcome.code in ("invalid", "too_large"):
                 message.alone = True
             else:
-                self._failed(message, answer)
+                self._failed(message, outcome)
 
     def _answered(self, message: Pending, result: Json) -> None:
         if "warning" in result:
@@ -173,14 +248,19 @@ class Outbox:
         self._transport.warn_seldom(f"publish to {self._topic}: {error}; trying again")
 
     def _expire(self, messages: list[Pending]) -> None:
-        silence = FanfoldError("unavailable", f"no answer in {self._transport.config.timeout} s")
+        silence = FanfoldError("unavailable", f"no response in {self._transport.config.timeout} s")
         for message in messages:
-            if message.sending and not message.overdue:  # the answer may yet say for sure whether it is stored
+            if message not in self.pending:
+                continue
+            if message.request and not message.overdue:  # the response may yet say for sure whether it is stored
                 message.overdue = True
                 continue
-            if message.sending:
+            if message.request and message.request.sent:
                 message.doubt = message.doubt or silence
+            elif message.request:
+                message.request.cancel()  # it is still connecting, and must not store the message later
             self._give_up(message, self._last_error or silence)
+        self._changed.set()
 
     def _give_up(self, message: Pending, cause: FanfoldError) -> None:
         text = f"the job may be stored: {message.doubt}" if message.doubt else str(cause)

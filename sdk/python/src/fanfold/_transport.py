@@ -1,33 +1,50 @@
-"""Sends requests to one node, and moves to another one when that fails or goes silent."""
+"""Sends requests to one node, and moves to another one when a request fails or is late."""
 
 import asyncio
-import base64
+import io
 import json
 import os
 import random
 import re
 import ssl
-from collections.abc import Callable
-from contextlib import suppress
+from collections import defaultdict
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from time import monotonic
+from functools import partial
 from types import SimpleNamespace
 
 import aiohttp
 
 from ._background import spawn
+from ._clock import monotonic
 from ._log import log
-from ._threads import in_thread
+from ._login import Login
+from ._requests import MIN_LATE, Request, ResponseTimes, race
 from ._wire import FanfoldError, Json, error_of, text_of
 
-ATTEMPT = 20.0  # a node that cannot serve a request says so within 15 seconds
-SILENCE = 1.0  # after this time without an answer a node is probed, and the probe gets the same time
-TOKEN_WITHIN = 10.0
+LAST_RESPONSE = 0.25  # how long a call waits beyond its timeout for a request that is already open
+CALL_LATE = 2.0  # calls such as declare vary too much in their work for the usual threshold
+UPLOAD_RATE = 250_000  # bytes per second; a large request gets this much more time
+LARGE_BODY = 1 << 20  # aiohttp warns about a larger body unless it is a stream
+PROBE_WITHIN = 1.0
 REPEAT_WARNING = 10.0
+
+_PROXY_ERRORS = {
+    413: ("too_large", "the request is too large for a proxy; in nginx, raise client_max_body_size"),
+    408: ("uncertain", "a proxy timed out while reading the request"),
+    429: ("throttled", "a proxy limits the rate of requests"),
+    502: ("uncertain", "a proxy could not reach a Fanfold node, or lost its connection to the node"),
+    503: ("uncertain", "a proxy has no Fanfold node available"),
+    504: ("uncertain", "a proxy timed out waiting for a Fanfold node"),
+}
+
+
+def _pause(failures: int) -> float:
+    return min(0.025 * (1 << min(failures, 10)), 1) * random.uniform(0.75, 1)
 
 
 async def backoff(failures: int) -> None:
-    await asyncio.sleep(min(0.025 * 2 ** min(failures, 10), 1) * random.uniform(0.75, 1))
+    await asyncio.sleep(_pause(failures))
 
 
 @dataclass(frozen=True, repr=False)
@@ -45,8 +62,12 @@ class Config:
             raise ValueError("urls must have addresses that look like http://localhost:9094, without a login")
         if self.tls and not all(url.startswith("https:") for url in self.urls):
             raise ValueError("tls is set, so all urls must begin with https")
-        if (self.user is None) != (self.password is None):
-            raise ValueError("give both user and password")
+        if self.password is not None and self.password_file is not None:
+            raise ValueError("give password or password_file, not both")
+        if (self.user is None) != (self.password is None and self.password_file is None):
+            raise ValueError("give both user and password, or user and password_file")
+        if not (self.password is None or isinstance(self.password, str) or callable(self.password)):
+            raise TypeError("password must be a str or a function")
         if self.user is not None and self.token is not None:
             raise ValueError("give a password or a token, not both")
 
@@ -54,9 +75,10 @@ class Config:
 @dataclass(eq=False)
 class _Node:
     url: str
-    open: set[asyncio.Future[Json]] = field(default_factory=set)
-    answers: int = 0
-    suspected: bool = False
+    departures: int = 0  # how often the client has left it since its last useful response
+    responses: int = 0
+    unrepeatable: set[Request] = field(default_factory=set)  # its open requests that no copy can replace
+    probing: bool = False
     unfit: bool = False  # its last attempt met a bad certificate, or another kind of server
 
 
@@ -79,9 +101,18 @@ def _parse(url: str, status: int, text: bytes) -> Json:
             return body
         if "code" in body and "detail" in body:
             raise error_of(body)
+    if status in _PROXY_ERRORS:
+        code, explanation = _PROXY_ERRORS[status]
+        raise FanfoldError(code, f"{url} returned {status}: {explanation}")
     message = f"{url} answers {status}, and not as Fanfold 0.5 or later does: {text[:200]!r}"
-    code = "uncertain" if status >= 500 else {413: "too_large", 429: "throttled"}.get(status)
-    raise FanfoldError(code, message) if code else _ForeignAnswer(status, message)
+    raise FanfoldError("uncertain", message) if status >= 500 else _ForeignAnswer(status, message)
+
+
+def _was_not_written(cause: BaseException | None) -> bool:
+    """aiohttp reports a request as sent before it writes, and only then finds that the server has closed."""
+    return cause is not None and (
+        "Cannot write to closing transport" in str(cause) or _was_not_written(cause.__cause__)
+    )
 
 
 def _failure(url: str, cause: BaseException, sent: bool) -> FanfoldError:
@@ -89,7 +120,7 @@ def _failure(url: str, cause: BaseException, sent: bool) -> FanfoldError:
         return cause
     if isinstance(cause, _ForeignAnswer):
         return FanfoldError("invalid", str(cause))
-    code = "uncertain" if sent else "unavailable"
+    code = "uncertain" if sent and not _was_not_written(cause) else "unavailable"
     refused_certificate = re.search("ALERT.*(CERTIFICATE|_CA)", str(getattr(cause.__cause__, "reason", "")))
     if isinstance(cause, aiohttp.ClientSSLError) or refused_certificate:
         code = "tls"
@@ -100,12 +131,7 @@ def _failure(url: str, cause: BaseException, sent: bool) -> FanfoldError:
 
 async def _note_sent(_session: object, context: SimpleNamespace, _params: object) -> None:
     if context.trace_request_ctx:
-        context.trace_request_ctx["sent"] = True
-
-
-async def _pass_on(exchange: asyncio.Task[Json], late: Callable[[Json], None]) -> None:
-    with suppress(Exception):  # the caller has already reported this request as failed
-        late(await asyncio.wait_for(exchange, ATTEMPT))
+        context.trace_request_ctx["request"].sent = True
 
 
 class Transport:
@@ -115,9 +141,10 @@ class Transport:
         self.config = config
         self.closed = False
         self._nodes = [_Node(url.rstrip("/")) for url in config.urls]
-        self._current = 0
+        self._current = self._nodes[0]
+        self._login = Login(config.user, config.password, config.password_file, config.token, config.timeout)
+        self._times: defaultdict[str, ResponseTimes] = defaultdict(ResponseTimes)
         self._has_succeeded = False
-        self._token_refused_at: float | None = None
         self._warned: set[str] = set()
         self._http: aiohttp.ClientSession | None = None
 
@@ -128,7 +155,11 @@ class Transport:
             asyncio.get_running_loop().call_later(REPEAT_WARNING, self._warned.discard, message)
             log.warning(message)
 
-    async def send(
+    def late_after(self, action: str, least: float = MIN_LATE) -> float:
+        """Returns the time after which a request for an action, such as "extend", is late."""
+        return self._times[action].late_after(least)
+
+    def start(
         self,
         method: str,
         path: str,
@@ -136,60 +167,38 @@ class Transport:
         *,
         headers: dict[str, str] | None = None,
         wait: float = 0,
-        timeout: float = ATTEMPT,
-        skip: int = 0,
-        late: Callable[[Json], None] | None = None,
-    ) -> Json | FanfoldError:
-        """Makes one attempt. It returns its error, because each caller has its own rule for repeating.
+        late_after: float | None = None,
+        deadline: float | None = None,
+        repeatable: bool = True,
+    ) -> Request:
+        """Starts one attempt at the current node. The broker may hold the request for `wait`."""
+        node = self._current
+        data = body.encode()
+        times = self._times[path.partition("?")[0].rpartition("/")[2] if method == "POST" else method]
+        extra = wait + len(data) / UPLOAD_RATE
+        request = Request(node.url, late_after or times.late_after(), extra, partial(self._on_late, node))
+        started_at = monotonic()
 
-        The broker may hold the request for `wait`. The node is `skip` places after the current one.
-        With `late`, a request that is given up stays open for a while, and `late` gets its answer.
-        """
-        node = self._nodes[(self._current + skip) % len(self._nodes)]
-        progress = {"sent": False}
-        exchange = spawn(self._exchange(node, method, path, body, headers or {}, progress))
-        request = asyncio.shield(exchange) if late else exchange
-        node.open.add(request)
-        try:
-            await asyncio.wait([request], timeout=min(SILENCE + wait, timeout))
-            # It counts waits and reads no clock: after a pause of the process, the answer may be in a buffer.
-            left = timeout - SILENCE - wait
-            while not request.done() and left > 0:
-                spawn(self._leave_if_silent(node))
-                await asyncio.wait([request], timeout=min(SILENCE, left))
-                left -= SILENCE
-        finally:
-            node.open.discard(request)
-            request.cancel()
-            if late and request.cancelled() and progress["sent"]:
-                spawn(_pass_on(exchange, late))
+        async def attempt() -> None:
+            try:
+                result = await self._authenticate(partial(self._exchange, request, node, method, path, data, headers))
+            except Exception as cause:
+                self._fail(request, node, cause)
             else:
-                exchange.cancel()
-        cause = request.exception() if request.done() and not request.cancelled() else TimeoutError("no answer")
-        if cause is None:
-            node.unfit = False
-            self._has_succeeded = True
-            self._token_refused_at = None
-            if skip:  # this node has answered while the current one was late
-                self._current = self._nodes.index(node)
-            return request.result()
-        error = self._judge(node, cause, progress["sent"])
-        if node.unfit or error.code in ("unavailable", "uncertain"):
-            self._leave(node)
-        return error
+                self._succeed(request, node, result)
+            elapsed = monotonic() - started_at
+            # A take that ends before its wait is over reveals nothing about the broker's speed.
+            if 0 < request.status < 500 and elapsed >= wait:
+                times.add(elapsed - extra)
 
-    def _judge(self, node: _Node, cause: BaseException, sent: bool) -> FanfoldError:
-        """Makes a refusal temporary if another address, a proxy that recovers, or a newer token may cure it."""
-        error = _failure(node.url, cause, sent)
-        node.unfit = error.code == "tls" or isinstance(cause, _ForeignAnswer)
-        if isinstance(cause, _ForeignAnswer) and self._has_succeeded:
-            return FanfoldError("uncertain" if cause.status < 300 else "unavailable", error.message)
-        if node.unfit and not all(other.unfit for other in self._nodes):
-            return FanfoldError("unavailable", error.message, error)
-        if error.code == "unauthenticated" and callable(self.config.token):
-            self._token_refused_at = self._token_refused_at or monotonic()
-            error.temporary = monotonic() - self._token_refused_at < self.config.timeout
-        return error
+        request.task = spawn(attempt())
+        if deadline is not None:
+            timer = asyncio.get_running_loop().call_later(deadline - started_at, request.cancel)
+            request.result.add_done_callback(lambda _: timer.cancel())
+        if not repeatable:
+            node.unrepeatable.add(request)
+            request.result.add_done_callback(lambda _: node.unrepeatable.discard(request))
+        return request
 
     async def call(self, method: str, path: str, body: str = "", *, repeatable: bool = True) -> Json:
         """Repeats a request until it succeeds or the time is over.
@@ -197,18 +206,27 @@ class Transport:
         A request that is not `repeatable` is sent again only if it surely was not carried out.
         """
         deadline = monotonic() + self.config.timeout
+        start = partial(
+            self.start,
+            method,
+            path,
+            body,
+            late_after=max(CALL_LATE, self.late_after(method)),
+            deadline=deadline + LAST_RESPONSE,
+            repeatable=repeatable,
+        )
         failures = 0
         while True:
-            answer = await self.send(method, path, body, timeout=min(ATTEMPT, deadline - monotonic()))
-            if not isinstance(answer, FanfoldError):
-                return answer
-            if not answer.temporary or (answer.code == "uncertain" and not repeatable):
-                raise answer
-            self.warn_seldom(f"{answer}; trying again")
-            await backoff(failures)
+            result = await (race(start) if repeatable else start().response())
+            if not isinstance(result, FanfoldError):
+                return result
+            if not result.temporary or (result.code == "uncertain" and not repeatable):
+                raise result
+            self.warn_seldom(f"{result}; trying again")
+            await asyncio.sleep(min(_pause(failures), deadline - monotonic()))
             failures += 1
             if monotonic() >= deadline:
-                raise answer
+                raise result
 
     async def close(self) -> None:
         self.closed = True
@@ -235,62 +253,101 @@ class Transport:
             )
         return self._http
 
-    async def _login(self) -> dict[str, str]:
-        if self.config.user is not None:
-            login = f"{self.config.user}:{self.config.password}".encode()
-            return {"Authorization": f"Basic {base64.b64encode(login).decode()}"}
-        token = self.config.token
-        if callable(token):
-            try:
-                token = await asyncio.wait_for(in_thread(token), TOKEN_WITHIN)
-            except Exception as cause:
-                raise FanfoldError("unavailable", f"get a token: {text_of(cause)}") from cause
-            if not isinstance(token, str):
-                raise FanfoldError("invalid", f"the token function must return a str, not {type(token).__name__}")
-        return {} if token is None else {"Authorization": f"Bearer {token.strip()}"}
+    async def _authenticate(self, exchange: Callable[[dict[str, str]], Awaitable[Json]]) -> Json:
+        """Repeats a refused request at once if the password has changed."""
+        credentials = await self._login.headers()
+        try:
+            return await exchange(credentials)
+        except FanfoldError as error:
+            if error.code != "unauthenticated" or not await self._login.has_new_password(credentials):
+                raise
+        return await exchange(await self._login.headers())
 
     async def _exchange(
-        self, node: _Node, method: str, path: str, body: str, headers: dict[str, str], progress: dict[str, bool]
+        self,
+        request: Request,
+        node: _Node,
+        method: str,
+        path: str,
+        data: bytes,
+        headers: dict[str, str] | None,
+        credentials: dict[str, str],
     ) -> Json:
-        login = await self._login()
         async with self._connections().request(
             method,
             node.url + path,
-            data=body.encode(),
-            headers=login | headers,
+            data=io.BytesIO(data) if len(data) > LARGE_BODY else data,
+            headers=credentials | (headers or {}),
             allow_redirects=False,
-            trace_request_ctx=progress,
+            trace_request_ctx={"request": request},
         ) as response:
-            node.answers += 1
-            if response.status == 503:
+            request.status = response.status
+            node.responses += 1
+            if response.status < 500:
+                node.departures = 0
+            else:
                 self._leave(node)
-            return _parse(node.url, response.status, await response.read())
+            if response.status == 401:
+                request.sent = False  # it was not carried out
+            parts = []
+            async for part in response.content.iter_any():
+                request.note_progress()
+                parts.append(part)
+            return _parse(node.url, response.status, b"".join(parts))
+
+    def _succeed(self, request: Request, node: _Node, result: Json) -> None:
+        node.unfit = False
+        self._has_succeeded = True
+        self._login.note_accepted()
+        request.finish(result)
+
+    def _fail(self, request: Request, node: _Node, cause: Exception) -> None:
+        error = self._judge(node, cause, request.sent)
+        if node.unfit or error.code in ("unavailable", "uncertain"):
+            self._leave(node)
+        request.finish(error)
+
+    def _judge(self, node: _Node, cause: BaseException, sent: bool) -> FanfoldError:
+        """Makes a refusal temporary if another address, a proxy that recovers, or a newer token may cure it."""
+        error = _failure(node.url, cause, sent)
+        node.unfit = error.code == "tls" or isinstance(cause, _ForeignAnswer)
+        if isinstance(cause, _ForeignAnswer) and self._has_succeeded:
+            return FanfoldError("uncertain" if cause.status < 300 else "unavailable", error.message)
+        if node.unfit and not all(other.unfit for other in self._nodes):
+            return FanfoldError("unavailable", error.message, error)
+        return self._login.judge_refusal(error) if error.code == "unauthenticated" else error
 
     def _leave(self, node: _Node) -> None:
-        if self._nodes[self._current] is node:
-            self._current = (self._current + 1) % len(self._nodes)
+        """Moves to the next node, and passes over those that have failed more often."""
+        if self._current is node and len(self._nodes) > 1:
+            node.departures += 1
+            index = self._nodes.index(node)
+            self._current = min(self._nodes[index + 1 :] + self._nodes[:index], key=lambda other: other.departures)
 
-    async def _probe(self, node: _Node) -> bool:
+    def _on_late(self, node: _Node, request: Request) -> None:
+        if not request.late:
+            self._leave(node)
+        if request in node.unrepeatable and not node.probing and len(self._nodes) > 1:
+            node.probing = True
+            spawn(self._cancel_if_down(node))
+
+    async def _is_up(self, node: _Node) -> bool:
         try:
-            async with self._connections().get(f"{node.url}/healthz", timeout=aiohttp.ClientTimeout(SILENCE)):
+            async with self._connections().get(f"{node.url}/healthz", timeout=aiohttp.ClientTimeout(PROBE_WITHIN)):
                 return True
         except (aiohttp.ClientError, asyncio.TimeoutError, FanfoldError):
             return False
 
-    async def _leave_if_silent(self, node: _Node) -> None:
-        """A machine without power closes no connection. A node that is only slow still answers the probe."""
-        if node.suspected or len(self._nodes) == 1:
-            return
-        answers = node.answers
-        node.suspected = True
+    async def _cancel_if_down(self, node: _Node) -> None:
+        """Spares the callers of unrepeatable requests a long wait. A node that is only slow passes the health check."""
+        responses = node.responses
         try:
-            if await self._probe(node):
+            if await self._is_up(node):
                 return
-            for place, other in enumerate(self._nodes):
-                if other is not node and await self._probe(other) and node.answers == answers:
-                    self._current = place
-                    for request in node.open:
-                        request.cancel()
+            for other in self._nodes:
+                if other is not node and await self._is_up(other) and node.responses == responses:
+                    for request in node.unrepeatable:
+                        request.cancel("the node does not respond")
                     return
         finally:
-            node.suspected = False
+            node.probing = False

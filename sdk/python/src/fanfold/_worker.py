@@ -69,7 +69,7 @@ class Worker:
         self._stopping = False
         path = partial(queue_path, topic, group)
         self._leases = Leases(transport, path)
-        self._takes = Takes(transport, topic, path, self._leases)
+        self._takes = Takes(transport, topic, path, self._leases, self._start)
         self._running: set[Call] = set()
         # The jobs of these calls, by name. A job has several entries if the handlers of its earlier attempts hang.
         self._runs: dict[str, list[Lease]] = {}

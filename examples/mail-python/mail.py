@@ -54,8 +54,8 @@ async def sell() -> None:
 
 async def main() -> None:
     # Fan-out: each of the two queues gets every order.
-    await queue.declare("orders", group="mail", dead_letter_topic="dlq.mail", visibility=3)
-    await queue.declare("orders", group="analytics", dead_letter_topic="dlq.analytics")
+    await queue.declare("orders", group="mail", dead_letter_topic="dlq.mail", visibility=3, if_deleted="refuse")
+    await queue.declare("orders", group="analytics", dead_letter_topic="dlq.analytics", if_deleted="refuse")
 
     await asyncio.gather(
         # Two workers of one queue compete: each order goes to one of them.

@@ -37,8 +37,8 @@ async function sell(): Promise<void> {
 }
 
 // Fan-out: each of the two queues gets every order.
-await queue.declare("orders", { group: "mail", deadLetterTopic: "dlq.mail", visibility: 3000 });
-await queue.declare("orders", { group: "analytics", deadLetterTopic: "dlq.analytics" });
+await queue.declare("orders", { group: "mail", deadLetterTopic: "dlq.mail", visibility: 3000, ifDeleted: "refuse" });
+await queue.declare("orders", { group: "analytics", deadLetterTopic: "dlq.analytics", ifDeleted: "refuse" });
 
 await Promise.all([
   // Two workers of one queue compete: each order goes to one of them.

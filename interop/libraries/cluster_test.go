@@ -181,12 +181,15 @@ func (c *cluster) send(t *testing.T, user, method, url, body string) (status int
 type answer struct {
 	Ready, Locked, Delayed *int // nil: not known now
 	Messages               []record
+	State                  string // of a job
 	History                queuewire.History
 	Until                  int64 // the end of a running job's lock, in Unix milliseconds
 }
 
 type record struct {
 	Key, Value, Reason string
+	Receipt            string
+	Headers            []header
 	Until              int64
 }
 

@@ -121,3 +121,37 @@ func TestMailExamples(t *testing.T) {
 		})
 	}
 }
+
+// TestAwaitSuccess checks that the test helper of each library fails with the reason of a dead job.
+func TestAwaitSuccess(t *testing.T) {
+	t.Parallel()
+	programs := map[string]string{
+		"python": `
+from threading import Thread
+from fanfold import Reject
+from fanfold.testing import Broker
+with Broker() as broker:
+    broker.client.declare("q")
+    broker.client.publish("q", 1)
+    Thread(target=broker.client.subscribe, args=("q", lambda job: Reject("torn"))).start()
+    broker.await_success("q")`,
+		"ts": `
+import { Reject } from "fanfold";
+import { startBroker } from "fanfold/testing";
+const broker = await startBroker();
+await broker.client.declare("q");
+await broker.client.publish("q", 1);
+void broker.client.subscribe("q", () => new Reject("torn"));
+await broker.awaitSuccess("q").finally(broker.stop);`,
+	}
+	for language, text := range programs {
+		t.Run(language, func(t *testing.T) {
+			t.Parallel()
+			p := startProgram(t, language, text)
+			awaitExit(t, p, 1)
+			if !regexp.MustCompile(`q has dead jobs:\s+q:\d+:0: torn`).MatchString(p.Stderr()) {
+				t.Errorf("the failure does not name the job and its reason: %s", p.Stderr())
+			}
+		})
+	}
+}

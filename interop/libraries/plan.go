@@ -9,7 +9,7 @@ type Plan struct {
 	Password string   `json:"password,omitempty"`
 	Token    string   `json:"token,omitempty"`
 
-	// PasswordFile names a file with the password, in place of Password. Only Python and TypeScript have this option.
+	// PasswordFile names a file with the password, in place of Password.
 	PasswordFile string `json:"password_file,omitempty"`
 
 	Verb        Verb      `json:"verb"`

@@ -37,17 +37,6 @@ func snoozedJob(s *stage) {
 	s.awaitDepth(depth{})
 }
 
-func undecodableValue(s *stage) {
-	s.create(settings{})
-	s.call("POST /topics/Q/messages?key=torn&id=torn", `{"name": "to`)
-	s.put(Task{Name: "good"})
-	w := s.work(1)
-	s.awaitDeadLetter("torn", "JSON")
-	s.awaitDepth(depth{})
-	s.stop(w)
-	s.equal("starts", starts(w), "good/1")
-}
-
 func workInBatches(s *stage) {
 	s.create(settings{})
 	s.put(Task{Name: "a"}, Task{Name: "b", Do: FailOnce}, Task{Name: "c", Do: Reject}, Task{Name: "d"}, Task{Name: "e"})

@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BatchError, Fanfold, FanfoldError, type Job, publishTx, Reject, RetryAfter, Snooze } from "fanfold";
+import { BatchError, Fanfold, FanfoldError, type Job, type Middleware, publishTx, Reject, RetryAfter, Snooze } from "fanfold";
 import pg from "pg";
 
-type Task = { name: string; do?: string; gate: string; failures?: number; sleep_ms?: number };
+type Task = { name: string; do?: string; gate: string; failures?: number; sleep_ms?: number; middleware?: string };
+type Step = { call: string; name: string; cron?: string; task?: Task; running?: boolean };
 type Planned = { task?: Task; text?: string; bytes?: string; key?: string; id?: string; delay?: number; priority?: number };
 
 const PAUSE = 100;
@@ -67,9 +68,58 @@ async function handleBatch(jobs: Job<Task>[]) {
   return failed;
 }
 
+function layer(which: string): Middleware<Task> {
+  return async ({ data: task }, next) => {
+    const special = which === "inner" ? task.middleware : undefined;
+    console.log(`middleware ${task.name} enter ${which}`);
+    if (special === "reject") throw new Reject("not allowed");
+    try {
+      await next();
+      console.log(`middleware ${task.name} leave ${which} ok`);
+    } catch (error) {
+      console.log(`middleware ${task.name} leave ${which} failed`);
+      if (special !== "forgive") throw error;
+    }
+  };
+}
+
+const middleware = plan.middleware ? [layer("outer"), layer("inner")] : undefined;
+
+function inspect(job: Job) {
+  let kind = "json";
+  if (typeof job.data === "string") kind = "text";
+  if (job.data instanceof Uint8Array) kind = "bytes";
+  console.log(`job ${job.key} ${kind} 0x${job.value.toString("hex")} id=${job.id ?? ""}`);
+}
+
+async function forward(job: Job) {
+  await client.publish(plan.target, "forwarded", { key: job.key, headers: job.headers });
+  console.log(`forwarded ${job.key}`);
+}
+
+const calls: Record<string, (step: Step) => Promise<unknown>> = {
+  "put-schedule": ({ name, task, cron }) => client.declareSchedule(name, queue, task, { cron, zone: "Europe/Berlin" }),
+  async "describe-schedule"({ name }) {
+    const { topic, zone, state, cron } = await client.describeSchedule(name);
+    console.log(`schedule ${name} ${topic} ${zone} paused=${state === "paused"} ${cron}`);
+  },
+  async "list-schedules"() {
+    for await (const { name, topic } of client.listSchedules()) {
+      if (topic === queue) console.log(`listed ${name}`);
+    }
+  },
+  "pause-schedule": ({ name }) => client.pauseSchedule(name),
+  "resume-schedule": ({ name }) => client.resumeSchedule(name),
+  "run-schedule": ({ name }) => client.runSchedule(name),
+  "delete-schedule": ({ name }) => client.deleteSchedule(name),
+  "job-status": async ({ name }) => console.log(`status ${name} ${(await client.job(name)).state}`),
+  "cancel-job": ({ name, running }) => client.cancel(name, { running }),
+  "retry-job": ({ name }) => client.retry(name),
+};
+
 const verbs: Record<string, () => Promise<void>> = {
   async declare() {
-    await client.declare(queue, { group, priorities: true, dedupWindow: HOUR });
+    await client.declare(queue, { group, priorities: true, dedupWindow: HOUR, ifDeleted: plan.if_deleted });
     const depth = await client.depth(queue, { group });
     console.log(`depth ${depth.ready} ${depth.locked}`);
   },
@@ -106,7 +156,12 @@ const verbs: Record<string, () => Promise<void>> = {
       await sleep(PAUSE);
     }
   },
-  work: () => client.subscribe(queue, handle, { group, concurrency, grace: plan.grace_ms }),
+  async manage() {
+    for (const step of plan.steps as Step[]) await calls[step.call](step);
+  },
+  inspect: () => client.subscribe(queue, inspect),
+  forward: () => client.subscribe(queue, forward),
+  work: () => client.subscribe(queue, handle, { group, concurrency, grace: plan.grace_ms, middleware }),
   "work-batches": () => client.subscribeBatch(queue, handleBatch, { batchSize: 10 }),
 };
 

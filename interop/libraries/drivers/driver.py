@@ -14,6 +14,7 @@ import signal
 import ssl
 import sys
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -140,6 +141,81 @@ def handle_batch(jobs: list[Job]) -> dict[Job, Exception]:
     return failed
 
 
+@contextlib.contextmanager
+def around(which: str, job: Job) -> Iterator[None]:
+    name = job.data["name"]
+    special = job.data.get("middleware") if which == "inner" else None
+    say("middleware", name, "enter", which)
+    if special == "reject":
+        raise Reject("not allowed")
+    try:
+        yield
+        say("middleware", name, "leave", which, "ok")
+    except Exception:
+        say("middleware", name, "leave", which, "failed")
+        if special != "forgive":
+            raise
+
+
+def plain_layer(which: str) -> Callable:
+    def layer(job: Job, call_next: Callable) -> None:
+        with around(which, job):
+            call_next()
+
+    return layer
+
+
+def async_layer(which: str) -> Callable:
+    async def layer(job: Job, call_next: Callable) -> None:
+        with around(which, job):
+            await call_next()
+
+    return layer
+
+
+def work_options(layer: Callable) -> dict[str, Any]:
+    middleware = [layer("outer"), layer("inner")] if PLAN.get("middleware") else None
+    return {"group": GROUP, "concurrency": PLAN["concurrency"], "grace": GRACE, "middleware": middleware}
+
+
+def inspect(job: Job) -> None:
+    kind = {"str": "text", "bytes": "bytes"}.get(type(job.data).__name__, "json")
+    say("job", job.key, kind, f"0x{job.value.hex()}", f"id={job.id or ''}")
+
+
+def forward(client: Fanfold, job: Job) -> None:
+    client.publish(PLAN["target"], "forwarded", key=job.key, headers=job.headers)
+    say("forwarded", job.key)
+
+
+def manage(client: Fanfold, step: dict[str, Any]) -> None:
+    name = step["name"]
+    match step["call"]:
+        case "put-schedule":
+            client.declare_schedule(name, QUEUE, step["task"], cron=step["cron"], zone="Europe/Berlin")
+        case "describe-schedule":
+            found = client.describe_schedule(name)
+            say("schedule", name, found.topic, found.zone, f"paused={json.dumps(found.state == 'paused')}", found.cron)
+        case "list-schedules":
+            for found in client.list_schedules():
+                if found.topic == QUEUE:
+                    say("listed", found.name)
+        case "pause-schedule":
+            client.pause_schedule(name)
+        case "resume-schedule":
+            client.resume_schedule(name)
+        case "run-schedule":
+            client.run_schedule(name)
+        case "delete-schedule":
+            client.delete_schedule(name)
+        case "job-status":
+            say("status", name, client.job(name).state)
+        case "cancel-job":
+            client.cancel(name, running=step.get("running", False))
+        case "retry-job":
+            client.retry(name)
+
+
 def publish_batch(client: Fanfold) -> None:
     try:
         client.publish_batch(QUEUE, [Message(data_of(m), **options_of(m)) for m in PLAN["messages"]])
@@ -211,7 +287,7 @@ def run() -> None:
     with Fanfold(PLAN["urls"], **connection()) as client:
         match PLAN["verb"]:
             case "declare":
-                client.declare(QUEUE, group=GROUP, priorities=True, dedup_window=HOUR)
+                client.declare(QUEUE, group=GROUP, priorities=True, dedup_window=HOUR, if_deleted=PLAN.get("if_deleted"))
                 depth = client.depth(QUEUE, group=GROUP)
                 say("depth", depth.ready, depth.locked)
             case "publish":
@@ -226,14 +302,21 @@ def run() -> None:
             case "stream":
                 stream(client)
             case "work":
-                client.subscribe(QUEUE, handle, group=GROUP, concurrency=PLAN["concurrency"], grace=GRACE)
+                client.subscribe(QUEUE, handle, **work_options(plain_layer))
+            case "inspect":
+                client.subscribe(QUEUE, inspect)
+            case "forward":
+                client.subscribe(QUEUE, lambda job: forward(client, job))
+            case "manage":
+                for step in PLAN["steps"]:
+                    manage(client, step)
             case "work-batches":
                 client.subscribe_batch(QUEUE, handle_batch, batch_size=10)
 
 
 async def work_async() -> None:
     async with AsyncFanfold(PLAN["urls"], **connection()) as client:
-        await client.subscribe(QUEUE, handle_async, group=GROUP, concurrency=PLAN["concurrency"], grace=GRACE)
+        await client.subscribe(QUEUE, handle_async, **work_options(async_layer))
 
 
 try:

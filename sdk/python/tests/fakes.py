@@ -38,11 +38,13 @@ class Node(BaseHTTPRequestHandler):
 
     def do_POST(self):
         url = urlsplit(self.path)
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
+        body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
         call = {"action": url.path.split("/")[-1], "port": self.client_address[1], **dict(parse_qsl(url.query)), **body}
         call["headers"] = dict(self.headers)
         self.server.calls.append(call)
         self.reply(self.server.answer(call))
+
+    do_PUT = do_DELETE = do_POST
 
     def reply(self, body):
         text = json.dumps(body).encode()

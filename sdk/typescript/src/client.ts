@@ -1,12 +1,14 @@
 import { types } from "node:util";
+import { declare, type QueueOptions } from "./declare.js";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, checkOptions, refuseUnknown } from "./errors.js";
 import { jobInfoOf, type JobInfo, type ShownJob } from "./history.js";
 import { checkEncode, encodeMessage, type Defaults, type Encode, type Message, type PublishOptions } from "./message.js";
+import { withMiddleware } from "./middleware.js";
 import { BatchError, Outbox, type Published } from "./publisher.js";
+import { encodeSchedule, scheduleOf, schedulePath, type Schedule, type ScheduleOptions, type ShownSchedule } from "./schedules.js";
 import { onShutdown } from "./signals.js";
-import { callFromFanfold } from "./traces.js";
 import { Transport, type Connection } from "./transport.js";
-import { duration, encodeName, queuePath } from "./wire.js";
+import { jobPath, queuePath, withOptionNames } from "./wire.js";
 import { BadHandler, Worker, type BatchHandler, type BatchOptions, type Handler, type SubscribeOptions } from "./worker.js";
 
 export interface Config extends Connection {
@@ -15,44 +17,6 @@ export interface Config extends Connection {
   /** Converts the data of each published job, unless the call has this option too. */
   encode?: Encode | undefined;
 }
-
-/** The settings of `fanfold queue create`, whose --help explains them. Times are milliseconds. */
-export interface QueueOptions {
-  /** Each group is a queue that gets all jobs of the topic. The default is the topic's name. */
-  group?: string | undefined;
-  /** The job of a dead worker comes again after this time. */
-  visibility?: number | undefined;
-  maxRunningTime?: number | undefined;
-  maxDeliveries?: number | undefined;
-  backoff?: number | undefined;
-  maxBackoff?: number | undefined;
-  dedupWindow?: number | undefined;
-  orderByKey?: boolean | undefined;
-  priorities?: boolean | undefined;
-  fair?: boolean | undefined;
-  ttl?: number | undefined;
-  ttlHeaders?: boolean | undefined;
-  onExpiry?: "dead-letter" | "drop" | undefined;
-  /** Such as 1000 or "64MiB". */
-  maxLength?: number | string | undefined;
-  overflow?: "refuse" | "drop-oldest" | undefined;
-  /** Such as "100/1m". */
-  rate?: string | undefined;
-  keyRate?: string | undefined;
-  /** For all workers together. */
-  concurrency?: number | undefined;
-  keyConcurrency?: number | undefined;
-  deadLetterTopic?: string | undefined;
-  deadLetterQueue?: string | undefined;
-  /** Where a new queue begins: "beginning", which is the default, or "end". */
-  from?: string | undefined;
-  partitions?: number | undefined;
-  replicas?: number | undefined;
-  /** The settings that have no field. */
-  configs?: Record<string, string> | undefined;
-}
-
-const DURATIONS = ["visibility", "maxRunningTime", "backoff", "maxBackoff", "dedupWindow", "ttl"];
 
 /** How many jobs are in each state. */
 export interface Depth {
@@ -100,15 +64,7 @@ export class Fanfold {
 
   /** Creates a queue, or changes the settings that the options name. It is safe at each start. */
   async declare(topic: string, options: QueueOptions = {}): Promise<void> {
-    const { group, ...settings } = checkOptions(options);
-    if (typeof settings.maxLength === "number") settings.maxLength = String(settings.maxLength);
-    const fields = Object.entries(settings).map(([name, value]) => [
-      name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
-      DURATIONS.includes(name) ? duration(name, value as number) : value,
-    ]);
-    const body = JSON.stringify(Object.fromEntries(fields));
-    const { notes } = await this.#transport.call<{ notes?: string[] }>("PUT", queuePath(topic, group), body);
-    for (const note of notes ?? []) this.#transport.warn(`declare ${topic}: ${note}`);
+    await declare(this.#transport, topic, options);
   }
 
   /**
@@ -140,20 +96,26 @@ export class Fanfold {
   async subscribe<T = unknown>(topic: string, handler: Handler<T>, options: SubscribeOptions<T> = {}): Promise<void> {
     checkHandler(handler);
     if ("batchSize" in checkOptions(options)) throw new TypeError("batchSize is an option of subscribeBatch");
+    const { middleware, ...rest } = options;
+    const wrapped = withMiddleware(handler, middleware);
     const handleOne: BatchHandler<T> = async (jobs) => {
-      const result = await callFromFanfold(handler, jobs[0]!);
-      if (result instanceof Error) throw result; // "return new Reject()" must not be an ack
+      const result = await wrapped(jobs[0]!);
       if (typeof result === "function" || types.isGeneratorObject(result)) {
         throw new BadHandler("the handler has returned a function, a class or a generator, which nothing would run");
       }
     };
-    await this.subscribeBatch(topic, handleOne, { ...options, batchSize: 1 });
+    await this.#work(topic, handleOne, { ...rest, batchSize: 1 });
   }
 
   /** Like subscribe, for the jobs that are ready together. Only the failed ones come again. */
   async subscribeBatch<T = unknown>(topic: string, handler: BatchHandler<T>, options: BatchOptions<T> = {}): Promise<void> {
     checkHandler(handler);
-    const { signal, ...rest } = checkOptions(options);
+    const { middleware, ...rest } = checkOptions(options);
+    await this.#work(topic, withMiddleware(handler, middleware) as BatchHandler<T>, rest);
+  }
+
+  async #work<T>(topic: string, handler: BatchHandler<T>, options: Omit<BatchOptions<T>, "middleware">): Promise<void> {
+    const { signal, ...rest } = options;
     if (signal && !signal.addEventListener) throw new TypeError("signal must be an AbortSignal, such as controller.signal");
     const worker = new Worker(this.#transport, topic, handler, rest);
     const forget = onShutdown(signal, (cause) => worker.stop(cause));
@@ -171,8 +133,63 @@ export class Fanfold {
   async job(name: string, options: Pick<QueueOptions, "group"> = {}): Promise<JobInfo> {
     const { group, ...rest } = checkOptions(options);
     refuseUnknown(rest);
-    const query = group === undefined ? "" : `?group=${encodeName("group", group)}`;
-    return jobInfoOf(await this.#transport.call<ShownJob>("GET", `/v1/jobs/${encodeName("job", name)}${query}`));
+    return jobInfoOf(await this.#transport.call<ShownJob>("GET", jobPath(name, "", group)));
+  }
+
+  /** Cancels a waiting job. With `running`, it also cancels a job that a worker has, and aborts its signal. */
+  async cancel(name: string, options: { group?: string | undefined; running?: boolean | undefined } = {}): Promise<JobInfo> {
+    const { group, running, ...rest } = checkOptions(options);
+    refuseUnknown(rest);
+    return this.#changeJob(jobPath(name, "/cancel", group, running ? "running" : undefined));
+  }
+
+  /** Delivers a dead job again. `republish` allows a copy that the topic's other queues get too. */
+  async retry(name: string, options: { group?: string | undefined; republish?: boolean | undefined } = {}): Promise<JobInfo> {
+    const { group, republish, ...rest } = checkOptions(options);
+    refuseUnknown(rest);
+    return this.#changeJob(jobPath(name, "/retry", group, republish ? "republish" : undefined));
+  }
+
+  /** Creates or updates a schedule that publishes `data` at each tick. It is safe to call at each start. */
+  async declareSchedule<T>(name: string, topic: string, data: T, options: ScheduleOptions<T>): Promise<Schedule> {
+    const shown = await this.#transport.call<ShownSchedule>("PUT", schedulePath(name), encodeSchedule(topic, data, options, this.#encode));
+    if (shown.warning) this.#transport.warn(`schedule ${name}: ${withOptionNames(shown.warning)}`);
+    return scheduleOf(shown);
+  }
+
+  /** Returns a schedule with its next ticks and its last job. */
+  async describeSchedule(name: string): Promise<Schedule> {
+    return scheduleOf(await this.#transport.call("GET", schedulePath(name)));
+  }
+
+  /** Stops a schedule until it is resumed. The ticks in between get no jobs. */
+  async pauseSchedule(name: string): Promise<Schedule> {
+    return scheduleOf(await this.#transport.call("POST", schedulePath(name, "/pause")));
+  }
+
+  /** Resumes a paused schedule. */
+  async resumeSchedule(name: string): Promise<Schedule> {
+    return scheduleOf(await this.#transport.call("POST", schedulePath(name, "/resume")));
+  }
+
+  /** Publishes one extra job now, even during a pause. The result's `lastJob` is its name. */
+  async runSchedule(name: string): Promise<Schedule> {
+    return scheduleOf(await this.#transport.call("POST", schedulePath(name, "/run"), undefined, { repeatable: false }));
+  }
+
+  /** Deletes a schedule. The jobs that it has published stay. */
+  async deleteSchedule(name: string): Promise<void> {
+    await this.#transport.call("DELETE", schedulePath(name), undefined, { repeatable: false });
+  }
+
+  /** Yields all schedules, and fetches them page by page. Use it with `for await`. */
+  async *listSchedules(): AsyncGenerator<Schedule, void> {
+    for (let query = ""; ; ) {
+      const page = await this.#transport.call<{ schedules: ShownSchedule[]; next?: string }>("GET", `/v1/schedules${query}`);
+      yield* page.schedules.map(scheduleOf);
+      if (!page.next) return;
+      query = `?after=${encodeURIComponent(page.next)}`;
+    }
   }
 
   /** Counts the jobs of a queue. */
@@ -208,6 +225,10 @@ export class Fanfold {
     await Promise.allSettled(this.#workers.values());
     await Promise.all([...this.#outboxes.values()].map((outbox) => outbox.done));
     this.#transport.close();
+  }
+
+  async #changeJob(path: string): Promise<JobInfo> {
+    return jobInfoOf(await this.#transport.call<ShownJob>("POST", path, undefined, { repeatable: false }));
   }
 
   #describe(topic: string, options: Pick<QueueOptions, "group">): Promise<Description> {

@@ -6,7 +6,7 @@ export class FanfoldError extends Error {
 
   /**
    * @param code A code of the HTTP API, such as `denied` or `not_found`, or one of these:
-   * `uncertain` (the call may have had its effect), `tls`, `broker_too_old`, `closed`, `stuck` and `shutdown`.
+   * `uncertain` (the call may have had its effect), `tls`, `broker_too_old`, `closed`, `stuck`, `undecodable` and `shutdown`.
    */
   constructor(readonly code: string, message: string, options?: { cause?: unknown }) {
     super(message, options);

@@ -1,24 +1,46 @@
 import { orElse, UNREADABLE } from "./causes.js";
-import { checkInteger, textOf, type FanfoldError } from "./errors.js";
+import { FanfoldError, checkInteger, textOf } from "./errors.js";
+import { headersOf, idOf } from "./headers.js";
 import type { JobError } from "./history.js";
 import { jobErrorOf } from "./traces.js";
 import { bytesOf, duration, type Taken } from "./wire.js";
 
-/** How a value becomes `job.data`. A function can also validate it. What it throws makes a dead letter. */
+/** How a value becomes `job.data`. A function can also validate it. If it throws, the attempt has failed. */
 export type Decode<T> = "json" | "text" | "bytes" | ((value: Buffer) => T | Promise<T>);
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-function decodeValue(taken: Taken, decode: Decode<unknown>): unknown {
-  if (typeof decode === "function") return decode(bytesOf(taken));
-  if (decode === "bytes") return bytesOf(taken);
-  const text = taken.value_encoding ? utf8.decode(bytesOf(taken)) : (taken.value ?? "");
-  return decode === "text" ? text : JSON.parse(text);
+function textValueOf(taken: Taken): string {
+  return taken.value_encoding ? utf8.decode(bytesOf(taken)) : (taken.value ?? "");
 }
 
-function decodeFor(contentType: string): Decode<unknown> {
+function decodeUntyped(taken: Taken): unknown {
+  let text: string;
+  try {
+    text = textValueOf(taken);
+  } catch {
+    return bytesOf(taken);
+  }
+  return orElse(() => JSON.parse(text), text);
+}
+
+function decodeFor(contentType: string): "json" | "text" | "bytes" {
   if (contentType.startsWith("text/")) return "text";
-  return contentType === "" || contentType.includes("json") ? "json" : "bytes";
+  return contentType.includes("json") ? "json" : "bytes";
+}
+
+/** Returns the job's data, or a promise of it if `decode` is an async function. */
+function dataOf(taken: Taken, contentType: string, decode: Decode<unknown> | undefined): unknown {
+  if (typeof decode === "function") return decode(bytesOf(taken));
+  if (!decode && !contentType) return decodeUntyped(taken);
+  const kind = decode ?? decodeFor(contentType);
+  if (kind === "bytes") return bytesOf(taken);
+  try {
+    return kind === "text" ? textValueOf(taken) : JSON.parse(textValueOf(taken));
+  } catch (error) {
+    const problem = `cannot decode the value as ${kind === "text" ? "UTF-8 text" : "JSON"}: ${textOf(error)}`;
+    throw new FanfoldError("undecodable", `${problem}; set the decode option to read it in another way`);
+  }
 }
 
 /** One delivery of a job. A unit test can make one with `makeJob` from fanfold/testing. */
@@ -33,9 +55,10 @@ export interface Job<T = unknown> {
   /** 1 at the first attempt. It includes only the attempts that count towards the queue's `maxDeliveries`. */
   readonly attempt: number;
   readonly key?: string | undefined;
+  /** The id that the job was published with, through any protocol. */
   readonly id?: string | undefined;
   readonly traceparent?: string | undefined;
-  /** They can be passed on to another job: those that publish writes by itself are not among them. */
+  /** They can be passed on to a new job. Those of this single job, such as ce_id, are not enumerable. */
   readonly headers: Record<string, string>;
   /**
    * Aborts when the handler must stop. Its result then no longer counts. The reason is a FanfoldError
@@ -51,9 +74,6 @@ export interface Job<T = unknown> {
 
 type Signals = Pick<Job, "signal" | "shutdown">;
 
-const OPTION_HEADER = /^fanfold\.(id$|deliver\.|priority$|ttl$)/;
-const OWN_TYPES = ["application/json", "text/plain", "application/octet-stream"];
-
 export class Delivery<T> implements Job<T> {
   /** A promise of an async decode function, until the worker has awaited it. */
   data: T;
@@ -63,26 +83,25 @@ export class Delivery<T> implements Job<T> {
   readonly key: string | undefined;
   readonly id: string | undefined;
   readonly traceparent: string | undefined;
-  readonly headers: Record<string, string> = {};
+  readonly headers: Record<string, string>;
   readonly #taken: Taken;
   readonly #lease: Signals;
 
   constructor(taken: Taken, lease: Signals, decode?: Decode<T>) {
+    const received = new Map<string, string>();
     let contentType = "";
     for (const header of taken.headers ?? []) {
       const text = header.value_encoding ? bytesOf(header).toString() : (header.value ?? "");
-      if (header.key === "fanfold.id") this.id = text;
-      const isType = header.key.toLowerCase() === "content-type";
-      if (isType) contentType = text.toLowerCase();
-      const own = isType ? OWN_TYPES.includes(text) : OPTION_HEADER.test(header.key);
-      if (!own) this.headers[header.key] = text;
+      received.set(header.key, text);
+      if (header.key.toLowerCase() === "content-type") contentType = text.trim().toLowerCase();
     }
-    this.data = decodeValue(taken, decode ?? decodeFor(contentType)) as T;
+    this.headers = headersOf(received);
+    this.data = dataOf(taken, contentType, decode) as T;
     this.name = taken.job;
     this.deliveries = taken.deliveries;
     this.attempt = taken.attempt ?? taken.deliveries;
     this.key = taken.key === null ? undefined : Buffer.from(taken.key, taken.key_encoding).toString();
-    this.id ??= this.headers.ce_id;
+    this.id = idOf(received);
     this.traceparent = this.headers.traceparent;
     this.#taken = taken;
     this.#lease = lease;
@@ -109,9 +128,38 @@ function checkDelay(ms: number): number {
   return checkInteger("delay", Math.max(0, Math.ceil(ms)), 0, MAX_DELAY_MS);
 }
 
+/**
+ * An error that is cloned from a worker thread keeps only its message, stack and cause, and one from another copy of
+ * this package has another class. So the three classes below begin their stack with a mark, such as
+ * "[fanfold.Snooze 500] ". Other versions of the package read it, so its format must not change.
+ */
+const MARK = /^\[fanfold\.(Reject|RetryAfter|Snooze) (\d+)\] /;
+
+function mark(error: Error, kind: string, delay: number): void {
+  error.stack = `[fanfold.${kind} ${delay}] ${error.stack}`;
+}
+
+/** Turns a Reject, RetryAfter or Snooze from another thread or copy into one of this copy. Anything else is returned as it is. */
+export function revive(thrown: unknown): unknown {
+  return orElse(() => {
+    if (choosesVerdict(thrown)) return thrown;
+    const { stack, message, cause } = thrown as Error;
+    const [, kind, delay] = MARK.exec(stack ?? "") ?? [];
+    if (kind === undefined) return thrown;
+    if (kind === "Snooze") return Object.assign(new Snooze(Number(delay)), { stack });
+    const options = cause === undefined ? undefined : { cause };
+    return Object.assign(kind === "Reject" ? new Reject(message, options) : new RetryAfter(Number(delay), message, options), { stack });
+  }, thrown);
+}
+
 /** Throw it to make the job a dead letter at once. */
 export class Reject extends Error {
   override name = "Reject";
+
+  constructor(reason?: string, options?: { cause?: unknown }) {
+    super(reason, options);
+    mark(this, "Reject", 0);
+  }
 }
 
 /** Throw it to fail the delivery, and to wait `delay` milliseconds instead of the queue's backoff. */
@@ -121,6 +169,7 @@ export class RetryAfter extends Error {
   constructor(readonly delay: number, reason?: string, options?: { cause?: unknown }) {
     super(reason, options);
     this.delay = checkDelay(delay);
+    mark(this, "RetryAfter", this.delay);
   }
 }
 
@@ -131,7 +180,12 @@ export class Snooze extends Error {
   constructor(readonly delay: number) {
     super(`snoozed for ${delay} ms`);
     this.delay = checkDelay(delay);
+    mark(this, "Snooze", this.delay);
   }
+}
+
+export function choosesVerdict(error: unknown): boolean {
+  return error instanceof Reject || error instanceof RetryAfter || error instanceof Snooze;
 }
 
 /** An answer for a job: a route of the API, and the fields of its body. */

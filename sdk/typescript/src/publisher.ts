@@ -4,7 +4,7 @@ import type { Encoded } from "./message.js";
 import { OpenRequests, race, type Request } from "./requests.js";
 import { backoff, setPatientTimeout } from "./timers.js";
 import { LAST_RESPONSE_MS, type Transport } from "./transport.js";
-import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, type Result } from "./wire.js";
+import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, withOptionNames, type Result } from "./wire.js";
 
 export interface Published {
   /** The job's name, such as orders:0:17. */
@@ -223,7 +223,7 @@ export class Outbox {
 
   #answered(message: Pending, result: Stored): void {
     const duplicate = result.duplicate && message.doubt ? undefined : Boolean(result.duplicate);
-    if (result.warning) this.transport.warnSeldom(`publish to ${this.topic}: ${result.warning}`);
+    if (result.warning) this.transport.warnSeldom(`publish to ${this.topic}: ${withOptionNames(result.warning)}`);
     if (result.error) this.#failed(message, errorOf(result.error));
     else if (result.job === undefined) this.#finish(message, new FanfoldError("uncertain", `publish to ${this.topic}: the job may be stored, but ${brokerTooOld().message}`));
     else this.#finish(message, { name: result.job, duplicate });

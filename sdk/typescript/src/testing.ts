@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Fanfold } from "./client.js";
+import { refuseUnknown } from "./errors.js";
 import type { Job } from "./job.js";
 import { Transport } from "./transport.js";
 import { MAX_BATCH, bytesOf, queuePath, type Value } from "./wire.js";
@@ -18,8 +19,10 @@ export interface DeadLetter {
 export interface Broker {
   url: string;
   client: Fanfold;
-  /** Waits until all jobs of a queue are finished, also delayed ones. */
+  /** Waits until all jobs of a queue are finished or dead, also delayed ones. */
   awaitDone(topic: string, options?: { group?: string }): Promise<void>;
+  /** Like awaitDone, but throws an error with the reasons as soon as the queue has dead letters. */
+  awaitSuccess(topic: string, options?: { group?: string }): Promise<void>;
   /** Waits for at least `count` dead letters, and returns up to 100. */
   deadLetters(topic: string, count: number, options?: { group?: string }): Promise<DeadLetter[]>;
   /** Closes the client, ends the broker, and removes its data. Running handlers are told to stop. */
@@ -45,6 +48,20 @@ async function poll<T>(what: string, look: () => Promise<T>, good: (seen: T) => 
   }
 }
 
+/** The response to GET /v1/queues/NAME. A dying job is on its way to the dead letters. */
+interface Queue extends Partial<Record<"ready" | "locked" | "delayed" | "blocked" | "dying" | "dead_letters", number | null>> {
+  dead_letter_topic?: string;
+}
+
+function isDone({ ready, locked, delayed, blocked, dying = 0 }: Queue): boolean {
+  return [ready, locked, delayed, blocked, dying].every((count) => count === 0);
+}
+
+function groupOf({ group, ...rest }: { group?: string } = {}): string | undefined {
+  refuseUnknown(rest);
+  return group;
+}
+
 /** Reads the address that a broker prints when it is ready. */
 function urlOf(child: ChildProcessWithoutNullStreams): Promise<string> {
   return new Promise((resolve, reject) => {
@@ -63,7 +80,8 @@ function urlOf(child: ChildProcessWithoutNullStreams): Promise<string> {
 }
 
 /** Starts `fanfold serve` on free ports. The program is `binary`, or $FANFOLD_BINARY, or fanfold in PATH. */
-export async function startBroker({ binary, args = [] }: { binary?: string; args?: string[] } = {}): Promise<Broker> {
+export async function startBroker({ binary, args = [], ...rest }: { binary?: string; args?: string[] } = {}): Promise<Broker> {
+  refuseUnknown(rest);
   const data = await mkdtemp(join(tmpdir(), "fanfold-"));
   const flags = ["--data-dir", data, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", ...args];
   // The broker would read these variables as its settings.
@@ -84,18 +102,26 @@ export async function startBroker({ binary, args = [] }: { binary?: string; args
   });
   const client = new Fanfold({ urls: [url] });
   const transport = new Transport({ urls: [url] });
+  const awaitQueue = (topic: string, group: string | undefined, good: (queue: Queue) => boolean) =>
+    poll(`the jobs of ${topic}`, () => transport.call<Queue>("GET", queuePath(topic, group)), good);
+  const deadLetters: Broker["deadLetters"] = async (topic, count, options) => {
+    const path = `${queuePath(topic, groupOf(options), "/messages")}&state=dead&max=${MAX_BATCH}`;
+    const look = () => transport.call<{ messages: (Value & { job: string; reason?: string })[] }>("GET", path);
+    const { messages } = await poll(`${count} dead letters of ${topic}`, look, (seen) => seen.messages.length >= count);
+    return messages.map((letter) => ({ name: letter.job, reason: letter.reason ?? "", value: bytesOf(letter) }));
+  };
   return {
     url,
     client,
+    deadLetters,
     async awaitDone(topic, options) {
-      const look = () => client.depth(topic, options);
-      await poll(`the jobs of ${topic}`, look, (depth) => depth.ready + depth.locked + depth.delayed + depth.blocked === 0);
+      await awaitQueue(topic, groupOf(options), isDone);
     },
-    async deadLetters(topic, count, { group } = {}) {
-      const path = `${queuePath(topic, group, "/messages")}&state=dead&max=${MAX_BATCH}`;
-      const look = () => transport.call<{ messages: (Value & { job: string; reason?: string })[] }>("GET", path);
-      const { messages } = await poll(`${count} dead letters of ${topic}`, look, (seen) => seen.messages.length >= count);
-      return messages.map((letter) => ({ name: letter.job, reason: letter.reason ?? "", value: bytesOf(letter) }));
+    async awaitSuccess(topic, options) {
+      const queue = await awaitQueue(topic, groupOf(options), (seen) => isDone(seen) || Boolean(seen.dead_letters));
+      if (!queue.dead_letter_topic) throw new Error(`${topic} keeps no dead letters, so its failed jobs cannot be found; use awaitDone`);
+      const letters = await deadLetters(topic, queue.dead_letters ? 1 : 0, options);
+      if (letters.length > 0) throw new Error(`${topic} has dead jobs:${letters.map(({ name, reason }) => `\n  ${name}: ${reason}`).join("")}`);
     },
     async stop() {
       await client.close({ grace: 0 });

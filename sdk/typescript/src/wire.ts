@@ -9,6 +9,7 @@ export interface Problem {
   code: string;
   detail: string;
   not_stored?: boolean;
+  was_deleted?: boolean;
 }
 
 export interface Result {
@@ -49,10 +50,29 @@ export function brokerTooOld(): FanfoldError {
 /** The last alternative is for nodes of 0.5 whose cluster still has the feature level of an older release. */
 const REFUSED_BEFORE_05 = /no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),/;
 
+/** The fields of PUT /v1/queues/NAME. The options of `declare` are the same in camel case. */
+export const QUEUE_FIELDS = new Set(
+  `visibility max_running_time max_deliveries backoff max_backoff dedup_window order_by_key priorities fair ttl ttl_headers on_expiry
+  max_length overflow rate key_rate concurrency key_concurrency dead_letter_topic dead_letter_queue from if_deleted partitions replicas
+  configs push push_timeout push_grace push_secret new_push_secret take_over_push`.split(/\s+/),
+);
+
+/** Replaces the HTTP fields in a text of the broker with the library's options. */
+export function withOptionNames(text: string): string {
+  return text.replace(/[\w.-]*\w/g, (word) => {
+    const isField = QUEUE_FIELDS.has(word) || word === "max_missed";
+    return isField ? word.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()) : word;
+  });
+}
+
+const WAS_DELETED =
+  "the queue was deleted while its topic stayed, so its finished jobs would run again; " +
+  'pass from: "end" to skip all jobs in the topic, or ifDeleted: "rerun" to run them';
+
 export function errorOf(problem: Problem): FanfoldError {
   if (["invalid", "unavailable"].includes(problem.code) && REFUSED_BEFORE_05.test(problem.detail)) return brokerTooOld();
   const uncertain = problem.code === "unavailable" && !problem.not_stored;
-  return new FanfoldError(uncertain ? "uncertain" : problem.code, problem.detail);
+  return new FanfoldError(uncertain ? "uncertain" : problem.code, problem.was_deleted ? WAS_DELETED : withOptionNames(problem.detail));
 }
 
 export function bytesOf(field: Value): Buffer {
@@ -73,6 +93,12 @@ export function encodeName(what: string, name: string): string {
 /** Returns the path of an action such as "/take". More parameters can follow it, after "&". */
 export function queuePath(topic: string, group: string | undefined, action = ""): string {
   return `/v1/queues/${encodeName("topic", topic)}${action}?group=${encodeName("group", group ?? topic)}`;
+}
+
+/** Returns the path of an action such as "/cancel". `flag` is a parameter that is set to true. */
+export function jobPath(name: string, action: string, group: string | undefined, flag?: string): string {
+  const query = [group !== undefined && `group=${encodeName("group", group)}`, flag && `${flag}=true`].filter(Boolean).join("&");
+  return `/v1/jobs/${encodeName("job", name)}${action}${query && `?${query}`}`;
 }
 
 export function* chunks<T>(items: T[], size: number): Generator<T[]> {

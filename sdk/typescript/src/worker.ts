@@ -4,11 +4,11 @@ import { inspect } from "node:util";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf, traceOf } from "./errors.js";
 import { isCutShort, orElse, UNREADABLE } from "./causes.js";
 import { isIsolating, isolate, participants, type Participant } from "./isolation.js";
-import { ACK, Delivery, NOT_STARTED, Reject, RetryAfter, Snooze, verdictAfterStop, verdictOf, type Decode, type Job } from "./job.js";
+import { ACK, Delivery, NOT_STARTED, Snooze, choosesVerdict, revive, verdictAfterStop, verdictOf, type Decode, type Job } from "./job.js";
 import { Leases, type Lease } from "./leases.js";
+import type { BatchMiddleware, Middleware } from "./middleware.js";
 import { Takes } from "./takes.js";
 import { backoff, until } from "./timers.js";
-import { callFromFanfold } from "./traces.js";
 import type { Transport } from "./transport.js";
 import { MAX_BATCH, chunks, queuePath } from "./wire.js";
 
@@ -28,11 +28,15 @@ export interface SubscribeOptions<T = unknown> {
   signal?: AbortSignal | undefined;
   /** How many milliseconds handlers may go on in a shutdown. The default is no limit. */
   grace?: number | undefined;
-  /** The default follows the header content-type, and is JSON without it. */
+  /** The default follows the content-type header. Without one it tries JSON, text and bytes. */
   decode?: Decode<T> | undefined;
+  /** Functions around the handler. The first one is the outermost. */
+  middleware?: readonly Middleware<T>[] | undefined;
 }
 
-export interface BatchOptions<T = unknown> extends SubscribeOptions<T> {
+export interface BatchOptions<T = unknown> extends Omit<SubscribeOptions<T>, "middleware"> {
+  /** Functions around the handler. The first one is the outermost. */
+  middleware?: readonly BatchMiddleware<T>[] | undefined;
   /** The most jobs of a batch: up to 100, which is the default. */
   batchSize?: number | undefined;
 }
@@ -84,7 +88,7 @@ export class Worker<T> implements Participant {
     private readonly transport: Transport,
     private readonly topic: string,
     private readonly handler: BatchHandler<T>,
-    options: Omit<BatchOptions<T>, "signal">,
+    options: Omit<BatchOptions<T>, "signal" | "middleware">,
   ) {
     const { group, concurrency = 1, batchSize = MAX_BATCH, grace = MAX_TIMER_MS, decode, ...rest } = options;
     refuseUnknown(rest);
@@ -339,7 +343,7 @@ export class Worker<T> implements Participant {
         if (typeof (job.data as PromiseLike<T> | undefined)?.then === "function") job.data = await job.data;
         jobs.set(job, lease);
       } catch (error) {
-        this.#fail(lease, new Reject(`cannot decode the value: ${textOf(error)}`), undefined);
+        this.#failDecoding(lease, revive(error));
       }
     }
     if (jobs.size > 0) await this.#handle(jobs);
@@ -347,6 +351,13 @@ export class Worker<T> implements Participant {
     this.#calls.delete(leases);
     this.#onFree();
     if (this.#takes.polling) setImmediate(() => this.#leases.flush());
+  }
+
+  #failDecoding(lease: Lease, error: unknown): void {
+    if (typeof this.#decode !== "function") return this.#fail(lease, error, undefined);
+    if (choosesVerdict(error)) return this.#fail(lease, error, error);
+    const reason = orElse(() => textOf(error), UNREADABLE);
+    this.#fail(lease, new FanfoldError("undecodable", `the decode function failed: ${reason}`), error);
   }
 
   #forget(lease: Lease): void {
@@ -358,7 +369,7 @@ export class Worker<T> implements Participant {
   async #handle(jobs: Map<Job<T>, Lease>): Promise<void> {
     let failed: Failed<T>;
     try {
-      failed = await callFromFanfold(this.handler, [...jobs.keys()]);
+      failed = await this.handler([...jobs.keys()]);
       if (failed && !(failed instanceof Map && [...failed.keys()].every((job) => jobs.has(job)))) {
         throw new BadHandler("a batch handler must return nothing, or a Map from its failed jobs to their errors");
       }
@@ -368,7 +379,7 @@ export class Worker<T> implements Participant {
     }
     if (failed && [...failed.values()].some((error) => isCutShort(error, this.#shutdownReason))) await until(() => this.#stopping, SIGNALS_APART_MS);
     for (const [job, lease] of jobs) {
-      const error = failed ? failed.get(job) : undefined;
+      const error = failed && failed.has(job) ? revive(failed.get(job)) : undefined;
       // A handler that was told to stop may return with half of its work done.
       if (lease.stopped) this.#leases.answer(lease, verdictAfterStop(lease.stopped, error));
       else if (this.#stopping && isCutShort(error, this.#shutdownReason)) this.#leases.answer(lease, verdictAfterStop(this.#shutdownReason, error));
@@ -380,7 +391,7 @@ export class Worker<T> implements Participant {
   #fail(lease: Lease, error: unknown, traced: unknown): void {
     this.#leases.answer(lease, verdictOf(error, traced));
     if (error instanceof Snooze) return;
-    const brief = error !== traced || error instanceof Reject || error instanceof RetryAfter;
+    const brief = error !== traced || choosesVerdict(error);
     const text = orElse(() => (brief ? String(error) : traceOf(error)), UNREADABLE);
     this.transport.warn(`job ${lease.taken.job} has failed at delivery ${lease.taken.deliveries}: ${text}`);
   }

@@ -119,10 +119,10 @@ test("a shutdown does not wait for a hung handler whose job is stopped", limit, 
   assert.ok(calls.some((call) => call.reason));
 });
 
-test("an async decode is awaited, and its failure rejects the job", limit, async (t) => {
+test("an async decode is awaited, and its failure is a failed attempt", limit, async (t) => {
   const { queue, calls } = await fake(t, taking(jobs(90_000, "a")));
   await assert.rejects(queue.subscribe("q", () => {}, { decode: () => Promise.reject(new Error("bad")) }));
-  assert.deepEqual(receiptsOf(calls, "reject"), ["a"]);
+  assert.deepEqual(receiptsOf(calls, "nack"), ["a"]);
 });
 
 test("a generator as a handler ends the worker, and acks nothing", limit, async (t) => {

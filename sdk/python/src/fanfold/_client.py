@@ -7,18 +7,20 @@ import os
 import ssl
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping
 from concurrent import futures
 from typing import TYPE_CHECKING, Any
 
 from . import _background
 from ._background import submit
-from ._handlers import is_async
+from ._declare import declare
 from ._history import JobInfo
 from ._job import Job
-from ._message import Message, check_encode, encode_message
-from ._options import Encode, PublishOptions, QueueOptions, SubscribeOptions
+from ._message import Message, check_encode, encode_message, message_of
+from ._middleware import is_async
+from ._options import Encode, PublishOptions, QueueOptions, ScheduleOptions, SubscribeOptions, check_options
 from ._publisher import Pending, Published
+from ._schedules import Schedule, encode_schedule
 from ._session import Advice, Depth, Session
 from ._signals import on_signals
 from ._transport import Config, Transport
@@ -103,6 +105,7 @@ class _Client:
     async def _work_async(
         self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
     ) -> None:
+        check_options(options, SubscribeOptions)
         worker = Worker(self._session.transport, topic, handler, batch_size, asyncio.get_running_loop(), **options)
         with on_signals(wanted=options.get("stop") is None):
             done = _awaited(self._session.work(worker))
@@ -121,14 +124,14 @@ class Fanfold(_Client):
 
     def declare(self, topic: str, *, group: str | None = None, **settings: Unpack[QueueOptions]) -> None:
         """Creates a queue, or changes the given settings. Each group is a queue that gets all jobs of the topic."""
-        self._call(self._session.declare(topic, group, settings))
+        self._call(declare(self._session.transport, topic, group, settings))
 
     def publish(self, topic: str, data: object, **options: Unpack[PublishOptions]) -> Published:
         """Stores a job: a str as text, bytes as they are, and anything else as JSON.
 
         After a FanfoldError with the code "uncertain" the job may be stored. After any other it is not.
         """
-        [message] = self._encode([Message(data, **options)])
+        [message] = self._encode([message_of(data, options)])
         return self._call(self._session.publish(topic, message))
 
     def publish_batch(
@@ -154,6 +157,46 @@ class Fanfold(_Client):
     def job(self, name: str, *, group: str | None = None) -> JobInfo:
         """Looks a job up by its name, such as orders:0:17, and returns its state and its recent attempts."""
         return self._call(self._session.job(name, group))
+
+    def cancel(self, name: str, *, group: str | None = None, running: bool = False) -> JobInfo:
+        """Cancels a waiting job. With `running`, it also cancels a job that a worker has, and stops its handler."""
+        return self._call(self._session.change_job(name, "/cancel", group, running=running))
+
+    def retry(self, name: str, *, group: str | None = None, republish: bool = False) -> JobInfo:
+        """Delivers a dead job again. `republish` allows a copy that the topic's other queues get too."""
+        return self._call(self._session.change_job(name, "/retry", group, republish=republish))
+
+    def declare_schedule(self, name: str, topic: str, data: object, **options: Unpack[ScheduleOptions]) -> Schedule:
+        """Creates or updates a schedule that publishes `data` at each tick. It is safe to call at each start."""
+        body = encode_schedule(topic, data, options, self._default_encode)
+        return self._call(self._session.schedule("PUT", name, body=body))
+
+    def describe_schedule(self, name: str) -> Schedule:
+        """Returns a schedule with its next ticks and its last job."""
+        return self._call(self._session.schedule("GET", name))
+
+    def pause_schedule(self, name: str) -> Schedule:
+        """Stops a schedule until it is resumed. The ticks in between get no jobs."""
+        return self._call(self._session.schedule("POST", name, "/pause"))
+
+    def resume_schedule(self, name: str) -> Schedule:
+        """Resumes a paused schedule."""
+        return self._call(self._session.schedule("POST", name, "/resume"))
+
+    def run_schedule(self, name: str) -> Schedule:
+        """Publishes one extra job now, even during a pause. The result's `last_job` is its name."""
+        return self._call(self._session.schedule("POST", name, "/run"))
+
+    def delete_schedule(self, name: str) -> None:
+        """Deletes a schedule. The jobs that it has published stay."""
+        self._call(self._session.schedule("DELETE", name))
+
+    def list_schedules(self) -> Iterator[Schedule]:
+        """Yields all schedules, and fetches them page by page."""
+        after: str | None = ""
+        while after is not None:
+            page, after = self._call(self._session.schedules(after))
+            yield from page
 
     def depth(self, topic: str, *, group: str | None = None) -> Depth:
         """Counts the jobs of a queue."""
@@ -183,6 +226,7 @@ class Fanfold(_Client):
             if is_async(handler):
                 asyncio.run(self._work_async(topic, handler, batch_size, options))
                 return
+            check_options(options, SubscribeOptions)
             worker = Worker(self._session.transport, topic, handler, batch_size, None, **options)
             done = submit(self._session.work(worker))
             try:
@@ -200,11 +244,11 @@ class AsyncFanfold(_Client):
 
     async def declare(self, topic: str, *, group: str | None = None, **settings: Unpack[QueueOptions]) -> None:
         """See Fanfold.declare."""
-        await _awaited(self._session.declare(topic, group, settings))
+        await _awaited(declare(self._session.transport, topic, group, settings))
 
     async def publish(self, topic: str, data: object, **options: Unpack[PublishOptions]) -> Published:
         """See Fanfold.publish. If the call is cancelled, the job may be stored."""
-        [message] = self._encode([Message(data, **options)])
+        [message] = self._encode([message_of(data, options)])
         return await _awaited(self._session.publish(topic, message))
 
     async def publish_batch(
@@ -226,6 +270,49 @@ class AsyncFanfold(_Client):
     async def job(self, name: str, *, group: str | None = None) -> JobInfo:
         """See Fanfold.job."""
         return await _awaited(self._session.job(name, group))
+
+    async def cancel(self, name: str, *, group: str | None = None, running: bool = False) -> JobInfo:
+        """See Fanfold.cancel."""
+        return await _awaited(self._session.change_job(name, "/cancel", group, running=running))
+
+    async def retry(self, name: str, *, group: str | None = None, republish: bool = False) -> JobInfo:
+        """See Fanfold.retry."""
+        return await _awaited(self._session.change_job(name, "/retry", group, republish=republish))
+
+    async def declare_schedule(
+        self, name: str, topic: str, data: object, **options: Unpack[ScheduleOptions]
+    ) -> Schedule:
+        """See Fanfold.declare_schedule."""
+        body = encode_schedule(topic, data, options, self._default_encode)
+        return await _awaited(self._session.schedule("PUT", name, body=body))
+
+    async def describe_schedule(self, name: str) -> Schedule:
+        """See Fanfold.describe_schedule."""
+        return await _awaited(self._session.schedule("GET", name))
+
+    async def pause_schedule(self, name: str) -> Schedule:
+        """See Fanfold.pause_schedule."""
+        return await _awaited(self._session.schedule("POST", name, "/pause"))
+
+    async def resume_schedule(self, name: str) -> Schedule:
+        """See Fanfold.resume_schedule."""
+        return await _awaited(self._session.schedule("POST", name, "/resume"))
+
+    async def run_schedule(self, name: str) -> Schedule:
+        """See Fanfold.run_schedule."""
+        return await _awaited(self._session.schedule("POST", name, "/run"))
+
+    async def delete_schedule(self, name: str) -> None:
+        """See Fanfold.delete_schedule."""
+        await _awaited(self._session.schedule("DELETE", name))
+
+    async def list_schedules(self) -> AsyncIterator[Schedule]:
+        """See Fanfold.list_schedules. Use it with `async for`."""
+        after: str | None = ""
+        while after is not None:
+            page, after = await _awaited(self._session.schedules(after))
+            for schedule in page:
+                yield schedule
 
     async def depth(self, topic: str, *, group: str | None = None) -> Depth:
         """See Fanfold.depth."""

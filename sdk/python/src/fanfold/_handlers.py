@@ -2,20 +2,22 @@
 
 import asyncio
 import inspect
+import queue
 import threading
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextvars import Context
-from queue import SimpleQueue
+from functools import partial
 from subprocess import CalledProcessError
-from time import monotonic
 from typing import Any
 
 from ._background import Mailbox, spawn
-from ._job import Job, Reject, RetryAfter, Snooze, verdict_after_stop, verdict_of
+from ._clock import monotonic
+from ._job import Job, choice_of, verdict_after_stop, verdict_of
 from ._leases import ACK, Lease, Verdict
 from ._log import log
-from ._options import Decode
+from ._middleware import check_middleware, is_async, run_async, run_plain
+from ._options import Decode, Middleware
 from ._threads import new_selector, start_thread
 from ._traces import MAX_CAUSES
 from ._wire import leaves_of, text_of
@@ -24,19 +26,15 @@ STOP_STATUSES = (-15, -2, 143, 130)  # of a child that SIGTERM or SIGINT has end
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 
 
-def is_async(handler: object) -> bool:
-    return inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__)
-
-
 def _unwrapped(error: BaseException) -> BaseException:
     """A TaskGroup wraps the exceptions with which a handler chooses a verdict."""
     leaves = leaves_of(error)
-    return leaves[0] if all(isinstance(leaf, Reject | RetryAfter | Snooze) for leaf in leaves) else error
+    return leaves[0] if all(choice_of(leaf) for leaf in leaves) else error
 
 
 def _is_cut_short(error: BaseException) -> bool:
     """Whether an error comes from a cancellation, or from a child process that SIGTERM or SIGINT has ended."""
-    if isinstance(error, Reject | RetryAfter | Snooze):
+    if choice_of(error):
         return False
     cause: BaseException | None = error
     for _ in range(MAX_CAUSES):
@@ -78,7 +76,7 @@ class Call:
             try:
                 self.jobs[Job(lease, decode)] = lease
             except Exception as error:
-                self.fail(lease, Reject(f"cannot decode the value: {text_of(error)}"))
+                self.fail(lease, _unwrapped(error))
         if callable(decode) and any(inspect.iscoroutine(job.data) for job in self.jobs):
             self.fatal = TypeError(ASYNC_DECODE)
             raise self.fatal
@@ -104,8 +102,8 @@ class Call:
 
     def fail(self, lease: Lease, error: BaseException) -> None:
         self.verdicts[lease] = verdict_of(error, error)
-        if not isinstance(error, Snooze):
-            trace = None if isinstance(error, Reject | RetryAfter) else error
+        if choice_of(error) != "Snooze":
+            trace = None if choice_of(error) else error
             delivery = lease.taken["deliveries"]
             log.warning("job %s has failed at delivery %d: %s", lease.name, delivery, text_of(error), exc_info=trace)
 
@@ -141,14 +139,36 @@ def _run_and_close(loop: asyncio.AbstractEventLoop) -> None:
     loop.close()
 
 
+async def _result_of(work: Awaitable[object]) -> object:
+    result = await work
+    return await asyncio.wrap_future(result) if isinstance(result, Future) else result
+
+
+async def _cancellable(call: Call, work: Awaitable[object]) -> object:
+    call.task = asyncio.current_task()
+    try:
+        return await work
+    finally:
+        call.task = None
+
+
+async def _outcome_of(call: Call, work: Awaitable[object]) -> object:
+    """Returns an exception instead of raising it, because asyncio would replace a cancellation, and end on an exit."""
+    try:
+        return await _cancellable(call, _result_of(work))
+    except BaseException as error:
+        return error
+
+
 class Handlers:
     """Starts the calls of one worker. `loop` is the program's, if it has one. Each call gets a copy of `context`."""
 
     def __init__(
         self,
-        handler: Callable[[Any], object],
+        handler: Callable[[Any], Any],
         batches: bool,
         decode: Decode | None,
+        middleware: Sequence[Middleware] | None,
         loop: asyncio.AbstractEventLoop | None,
         context: Context,
         ended: Callable[[Call], None],
@@ -162,13 +182,14 @@ class Handlers:
         self._handler = handler
         self._batches = batches
         self._decode = decode
+        self._middleware = check_middleware(middleware, handler)
         self._loop = loop
         self._owns_loop = loop is None
         self._loop_lock = threading.Lock()
         self._context = context
         self._ended = ended
         self._to_loop = Mailbox(loop, self._start_task) if loop and is_async(handler) else None
-        self._to_threads: SimpleQueue[Call | None] = SimpleQueue()
+        self._to_threads: queue.SimpleQueue[Call | None] = queue.SimpleQueue()  # gevent may patch it after the import
         self._threads = 0
 
     def start(self, call: Call, running: int) -> None:
@@ -186,9 +207,9 @@ class Handlers:
         for _ in range(self._threads):
             self._to_threads.put(None)
 
-    def _invoke(self, call: Call) -> Any:
+    def _argument_of(self, call: Call) -> object:
         jobs = list(call.jobs)
-        return self._handler(jobs if self._batches else jobs[0])
+        return jobs if self._batches else jobs[0]
 
     def _shared_loop(self) -> asyncio.AbstractEventLoop:
         """All calls need the same loop, because locks and connections are bound to one."""
@@ -206,32 +227,30 @@ class Handlers:
 
     def _handle_plain(self, call: Call) -> None:
         try:
-            result = self._invoke(call) if call.begin(self._decode) else None
-            if inspect.isawaitable(result):  # from a lambda or a decorator around an async function
-                asyncio.run_coroutine_threadsafe(self._handle(call, result), self._shared_loop()).result()
-            else:
-                call.end(result.result() if isinstance(result, Future) else result, self._batches)
+            if call.begin(self._decode):
+                argument = self._argument_of(call)
+                result = run_plain(self._middleware, argument, partial(self._invoke_plain, call, argument))
+                call.end(result, self._batches)
         except BaseException as error:
             call.end(error, self._batches)
 
+    def _invoke_plain(self, call: Call, argument: object) -> object:
+        result = self._handler(argument)
+        if inspect.isawaitable(result):  # from a lambda or a decorator around an async function
+            return asyncio.run_coroutine_threadsafe(_outcome_of(call, result), self._shared_loop()).result()
+        return result.result() if isinstance(result, Future) else result
+
     def _start_task(self, call: Call) -> None:
-        task = self._context.copy().run(spawn, self._handle(call))
+        task = self._context.copy().run(spawn, self._handle_async(call))
         task.add_done_callback(lambda _: self._ended(call))
 
-    async def _handle(self, call: Call, work: Awaitable[object] | None = None) -> None:
+    async def _handle_async(self, call: Call) -> None:
         try:
-            if work or call.begin(self._decode):
-                call.end(await self._await(call, work or self._invoke(call)), self._batches)
+            if call.begin(self._decode):
+                argument = self._argument_of(call)
+                work = run_async(self._middleware, argument, lambda: _result_of(self._handler(argument)))
+                call.end(await _cancellable(call, work), self._batches)
         except BaseException as error:
             call.end(error, self._batches)
             if isinstance(error, KeyboardInterrupt):
                 raise
-
-    @staticmethod
-    async def _await(call: Call, work: Awaitable[object]) -> object:
-        call.task = asyncio.current_task()
-        try:
-            result = await work
-            return await asyncio.wrap_future(result) if isinstance(result, Future) else result
-        finally:
-            call.task = None

@@ -3,35 +3,53 @@
 import json
 from typing import Any, Generic
 
+from ._headers import Headers, id_of
 from ._leases import Event, Lease, Stopped, Verdict
 from ._options import Decode
 from ._traces import job_error_of
-from ._wire import Duration, FanfoldError, T, bytes_of, duration, not_negative, seconds, text_of
+from ._wire import Duration, FanfoldError, T, bytes_of, duration, leaves_of, not_negative, seconds, text_of
 
 MAX_DELAY = 365 * 24 * 3600
 MAX_REASON = 1000
-# What publish writes by itself. A job that is published with the headers of another must not inherit it.
-OWN_HEADERS = ("fanfold.id", "fanfold.deliver.after", "fanfold.deliver.at", "fanfold.priority", "fanfold.ttl")
-OWN_TYPES = ("application/json", "text/plain", "application/octet-stream")
+KINDS = {"json": "JSON", "text": "UTF-8 text"}
 
 
-def _decode(value: bytes, decode: Decode) -> Any:
-    if callable(decode):
-        return decode(value)
-    if decode == "bytes":
+def _decode_untyped(value: bytes) -> Any:
+    try:
+        text = value.decode()
+    except UnicodeDecodeError:
         return value
-    return value.decode() if decode == "text" else json.loads(value.decode())
+    if text.strip() in ("NaN", "Infinity", "-Infinity"):  # only Python takes these words for JSON
+        return text
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError):
+        return text
 
 
 def _decode_for(content_type: str) -> Decode:
     kind = content_type.partition(";")[0].strip().lower()
+    if not kind:
+        return _decode_untyped
     if kind.startswith("text/"):
         return "text"
-    return "json" if not kind or kind.endswith(("/json", "+json")) else "bytes"
+    return "json" if kind.endswith(("/json", "+json")) else "bytes"
 
 
-def _is_own(key: str, value: str) -> bool:
-    return key in OWN_HEADERS or (key.lower() == "content-type" and value in OWN_TYPES)
+def _decode(value: bytes, decode: Decode) -> Any:
+    try:
+        if callable(decode):
+            return decode(value)
+        if decode == "bytes":
+            return value
+        return value.decode() if decode == "text" else json.loads(value.decode())
+    except Exception as error:
+        if all(choice_of(leaf) for leaf in leaves_of(error)):
+            raise
+        if callable(decode):
+            raise FanfoldError("undecodable", f"the decode function failed: {text_of(error)}") from error
+        problem = f"cannot decode the value as {KINDS[decode]}: {text_of(error)}"
+        raise FanfoldError("undecodable", f"{problem}; set the decode option to read it in another way") from None
 
 
 class Job(Generic[T]):
@@ -48,9 +66,10 @@ class Job(Generic[T]):
     """1 at the first attempt. It includes only the attempts that count towards the queue's `max_deliveries`."""
     key: str | None
     id: str | None
+    """The id that the job was published with, through any protocol."""
     traceparent: str | None
     headers: dict[str, str]
-    """Without those that publish makes from the data and its options, so they can be passed on."""
+    """They can be passed on to a new job. Those of this single job, such as ce_id, are found only by name."""
     stopped: Stopped
     """A threading.Event that is set when the handler must stop. Its result then no longer counts."""
     shutdown: Event
@@ -62,15 +81,15 @@ class Job(Generic[T]):
     def __init__(self, lease: Lease, decode: Decode | None) -> None:
         taken = lease.taken
         headers = {h["key"]: bytes_of(h).decode(errors="replace") for h in taken.get("headers") or ()}
-        self.headers = {key: value for key, value in headers.items() if not _is_own(key, value)}
+        self.headers = Headers(headers)
         self.value = bytes_of(taken)
-        content_type = next((value for key, value in headers.items() if key.lower() == "content-type"), "")
+        content_type = next((value for key, value in reversed(headers.items()) if key.lower() == "content-type"), "")
         self.data = _decode(self.value, decode or _decode_for(content_type))
         self.name = lease.name
         self.deliveries = taken["deliveries"]
         self.attempt = taken.get("attempt") or self.deliveries
         self.key = None if taken["key"] is None else bytes_of(taken, "key").decode(errors="replace")
-        self.id = headers.get("fanfold.id") or headers.get("ce_id")
+        self.id = id_of(headers)
         self.traceparent = headers.get("traceparent")
         self.stopped = lease.stopped
         self.shutdown = lease.shutdown
@@ -115,6 +134,23 @@ class Snooze(Exception):
         self.delay = _checked(delay)
 
 
+def choice_of(error: BaseException | None) -> str | None:
+    """Returns "Reject", "RetryAfter" or "Snooze" if a handler chooses a verdict with this exception.
+
+    A vendored or reloaded copy of the package has classes of its own, so isinstance would miss them. Their module's
+    name tells them from unrelated classes, such as Celery's Reject. Copies rely on this, so the classes must stay here.
+    """
+    for kind in type(error).__mro__:
+        in_a_copy = kind.__module__ == __name__ or str(kind.__module__).endswith("fanfold._job")
+        if in_a_copy and kind.__name__ in ("Reject", "RetryAfter", "Snooze"):
+            return kind.__name__
+    return None
+
+
+def _delay_of(error: Any) -> str | None:
+    return duration("delay", error.delay)
+
+
 def _reason_of(error: BaseException) -> str:
     try:
         return str(error)[:MAX_REASON]
@@ -124,12 +160,13 @@ def _reason_of(error: BaseException) -> str:
 
 def verdict_of(error: BaseException, traced: BaseException | None) -> Verdict:
     """Returns the verdict for an exception. The history gets the stack trace of `traced`."""
-    if isinstance(error, Snooze):
-        return Verdict("snooze", delay=duration("delay", error.delay))
+    choice = choice_of(error)
+    if choice == "Snooze":
+        return Verdict("snooze", delay=_delay_of(error))
     details = job_error_of(error, traced)
-    if isinstance(error, RetryAfter):
-        return Verdict("nack", _reason_of(error), duration("delay", error.delay), error=details)
-    if isinstance(error, Reject):
+    if choice == "RetryAfter":
+        return Verdict("nack", _reason_of(error), _delay_of(error), error=details)
+    if choice == "Reject":
         return Verdict("reject", _reason_of(error), error=details)
     return Verdict("nack", text_of(error)[:MAX_REASON], error=details)
 
@@ -138,6 +175,6 @@ def verdict_after_stop(stop: FanfoldError, raised: BaseException | None = None) 
     """Returns the verdict for a job whose handler was told to stop. `raised` is what the handler then raised."""
     if stop.code != "shutdown":
         return verdict_of(stop, raised)
-    if isinstance(raised, Snooze | Reject):
+    if raised is not None and choice_of(raised) in ("Snooze", "Reject"):
         return verdict_of(raised, raised)
     return Verdict("nack", str(stop), interrupted=True)

@@ -8,7 +8,7 @@ from datetime import date, time
 from decimal import Decimal
 from uuid import UUID
 
-from ._options import Encode
+from ._options import Encode, PublishOptions, check_options
 from ._wire import Duration, Json, duration, not_negative
 
 
@@ -42,6 +42,11 @@ class Encoded:
     """The length of `json` in bytes of UTF-8."""
     key: str | None
     has_id: bool
+
+
+def message_of(data: object, options: PublishOptions) -> Message:
+    check_options(options, PublishOptions)
+    return Message(data, **options)
 
 
 def _json_value_of(value: object) -> object:

@@ -1,12 +1,14 @@
 """The keyword arguments that both clients take."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from difflib import get_close_matches
 from typing import Any, Literal, Protocol, TypedDict
 
 from ._wire import Duration
 
 Decode = Literal["json", "text", "bytes"] | Callable[[bytes], Any]
 Encode = Literal["json"] | Callable[[Any], object]
+Middleware = Callable[[Any, Callable[[], Any]], Any]
 
 
 class Flag(Protocol):
@@ -44,6 +46,11 @@ class QueueOptions(TypedDict, total=False):
     dead_letter_queue: str
     start: str
     """Where a new queue begins: "beginning", which is the default, or "end"."""
+    if_deleted: Literal["refuse", "rerun"]
+    """What to do if the queue was deleted while its topic stayed, and there is no `start`.
+
+    "refuse" raises the code "conflict". "rerun", the default, logs a warning and runs the finished jobs again.
+    """
     partitions: int
     replicas: int
     configs: dict[str, str]
@@ -74,4 +81,34 @@ class SubscribeOptions(TypedDict, total=False):
     grace: Duration | None
     """How long handlers may go on in a shutdown. The default is no limit."""
     decode: Decode | None
-    """Makes `job.data`. The default follows the header content-type, and is JSON without one."""
+    """Makes `job.data`. The default follows the content-type header. Without one it tries JSON, text and bytes."""
+    middleware: Sequence[Middleware] | None
+    """Functions `f(job, call_next)` around the handler, the first one outermost. They are async if the handler is."""
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """Give either `cron` or `every`. An option that is left out returns to its default."""
+
+    cron: str | None
+    """Minute, hour, day, month and weekday, such as "30 2 * * *"."""
+    zone: str | None
+    """The time zone of `cron`, such as "Europe/Berlin". The default is UTC."""
+    every: Duration | None
+    missed: Literal["latest", "none", "all"]
+    """Which ticks get a job after an outage. The default is "latest"."""
+    max_missed: int
+    """The limit for `missed="all"`. The default is 100."""
+    overlap: Literal["allow", "skip"]
+    """With "skip", a tick gets no job while the previous job is unfinished. The default is "allow"."""
+    key: str | None
+    headers: Mapping[str, str] | None
+    encode: Encode | None
+
+
+def check_options(given: Mapping[str, object], known: type, also: Collection[str] = ()) -> None:
+    """Refuses a keyword that the TypedDict `known` lacks, because Python does not check those at run time."""
+    for name in given:
+        if name not in known.__annotations__ and name not in also:
+            similar = get_close_matches(name, known.__annotations__, n=1)
+            hint = f'; did you mean "{similar[0]}"?' if similar else ""
+            raise TypeError(f'there is no option "{name}"{hint}')

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
-from ._message import Message, content_of
+from ._message import Message, content_of, message_of
 from ._options import PublishOptions
 from ._wire import Json, bytes_of, not_negative, seconds
 
@@ -38,7 +38,7 @@ def publish_tx(
     """
     if _is_async(tx):
         raise TypeError(f"a {type(tx).__name__} is for asyncio; write: await publish_tx_async(...)")
-    row = _Row(table, topic, Message(data, **options))
+    row = _Row(table, topic, message_of(data, options))
     with _explained():
         row.insert(tx)
     return row.id
@@ -50,7 +50,7 @@ async def publish_tx_async(
     """Like publish_tx, for a connection of asyncpg, and for the async classes of psycopg 3 and SQLAlchemy."""
     if hasattr(tx, "acquire") or not _is_async(tx):
         raise TypeError(f"publish_tx_async needs the async connection of a transaction, not a {type(tx).__name__}")
-    row = _Row(table, topic, Message(data, **options))
+    row = _Row(table, topic, message_of(data, options))
     if hasattr(tx, "get_bind"):  # a session of SQLAlchemy
         tx = await tx.connection()
     with _explained():

@@ -1,20 +1,17 @@
 """What a client does in the library's thread."""
 
 import asyncio
-import json
 from dataclasses import dataclass
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from ._background import spawn
 from ._history import JobInfo, job_info_of
 from ._log import log
-from ._options import QueueOptions
 from ._publisher import BatchError, Outbox, Pending, Published
+from ._schedules import Schedule, schedule_of, schedule_path
 from ._transport import Config, Transport
-from ._wire import FanfoldError, duration, queue_path
+from ._wire import FanfoldError, queue_path
 from ._worker import Worker, current_worker
-
-DURATIONS = ("visibility", "max_running_time", "backoff", "max_backoff", "dedup_window", "ttl")
 
 
 @dataclass(frozen=True)
@@ -39,6 +36,15 @@ class Advice:
     text: str
 
 
+def _job_path(name: str, action: str, group: str | None, **flags: bool) -> str:
+    if not isinstance(name, str) or not name:
+        raise TypeError(f"name is {name!r}; it must be the name of a job, such as orders:0:17")
+    query = {flag: "true" for flag, value in flags.items() if value}
+    if group is not None:
+        query["group"] = group
+    return f"/v1/jobs/{quote(name, safe='')}{action}?{urlencode(query, quote_via=quote)}".removesuffix("?")
+
+
 class Session:
     """The state of one client in one process."""
 
@@ -46,16 +52,6 @@ class Session:
         self.transport = Transport(config)
         self._outboxes: dict[str, Outbox] = {}
         self._workers: dict[Worker, asyncio.Task[None]] = {}
-
-    async def declare(self, topic: str, group: str | None, settings: QueueOptions) -> None:
-        body = {name: duration(name, value) if name in DURATIONS else value for name, value in settings.items()}
-        if "start" in body:
-            body["from"] = body.pop("start")
-        if isinstance(body.get("max_length"), int):
-            body["max_length"] = str(body["max_length"])
-        made = await self.transport.call("PUT", queue_path(topic, group), json.dumps(body))
-        for note in made.get("notes") or ():
-            log.warning("declare %s: %s", topic, note)
 
     async def publish(self, topic: str, message: Pending) -> Published:
         [result] = await self._store(topic, [message])
@@ -71,10 +67,24 @@ class Session:
         return stored
 
     async def job(self, name: str, group: str | None) -> JobInfo:
-        if not isinstance(name, str) or not name:
-            raise TypeError(f"name is {name!r}; it must be the name of a job, such as orders:0:17")
-        query = "" if group is None else f"?group={quote(group, safe='')}"
-        return job_info_of(await self.transport.call("GET", f"/v1/jobs/{quote(name, safe='')}{query}"))
+        return job_info_of(await self.transport.call("GET", _job_path(name, "", group)))
+
+    async def change_job(self, name: str, action: str, group: str | None, **flags: bool) -> JobInfo:
+        path = _job_path(name, action, group, **flags)
+        return job_info_of(await self.transport.call("POST", path, repeatable=False))
+
+    async def schedule(self, method: str, name: str, action: str = "", body: str = "") -> Schedule:
+        # A second run would publish a second job, and a second deletion would report that there is no such schedule.
+        repeatable = method != "DELETE" and action != "/run"
+        shown = await self.transport.call(method, schedule_path(name, action), body, repeatable=repeatable)
+        if method == "PUT" and shown.get("warning"):
+            log.warning("schedule %s: %s", name, shown["warning"])
+        return schedule_of(shown)
+
+    async def schedules(self, after: str) -> tuple[list[Schedule], str | None]:
+        """Returns one page, and the `after` of the next page if there is one."""
+        page = await self.transport.call("GET", "/v1/schedules" + (after and f"?after={quote(after, safe='')}"))
+        return [schedule_of(shown) for shown in page["schedules"]], page.get("next") or None
 
     async def depth(self, topic: str, group: str | None) -> Depth:
         queue = await self.transport.call("GET", queue_path(topic, group))

@@ -2,20 +2,20 @@
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar, copy_context
 from functools import partial
-from time import monotonic
 from typing import Any
 
 from . import _background
 from ._background import Mailbox, spawn, until
+from ._clock import monotonic
 from ._handlers import Call, Handlers
 from ._isolation import is_isolating, isolated, participants, request_turn
 from ._job import verdict_after_stop, verdict_of
 from ._leases import NOT_STARTED, Lease, Leases, Verdict
 from ._log import log
-from ._options import Decode, Flag
+from ._options import Decode, Flag, Middleware
 from ._signals import signalled
 from ._takes import Takes
 from ._transport import Transport, backoff
@@ -58,6 +58,7 @@ class Worker:
         stop: Flag | None = None,
         grace: Duration | None = None,
         decode: Decode | None = None,
+        middleware: Sequence[Middleware] | None = None,
     ) -> None:
         self.failure: BaseException | None = None  # what subscribe raises
         self._transport = transport
@@ -81,7 +82,7 @@ class Worker:
         ended = Mailbox(_background.loop(), self._ended)
         context = copy_context()
         context.run(current_worker.set, self)
-        self._handlers = Handlers(handler, batch_size is not None, decode, loop, context, ended.put)
+        self._handlers = Handlers(handler, batch_size is not None, decode, middleware, loop, context, ended.put)
 
     def stop(self, at_once: bool = False) -> None:
         self._stopping = True

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from ._background import submit
 from ._client import Fanfold
+from ._clock import monotonic
 from ._job import Job
 from ._leases import Event, Lease
 from ._wire import MAX_BATCH, Json, T, bytes_of, queue_path
@@ -41,12 +42,16 @@ def make_job(data: T, *, deliveries: int | None = None, attempt: int | None = No
 
 
 def _poll(what: str, look: Callable[[], T], good: Callable[[T], object]) -> T:
-    deadline = time.monotonic() + _WAIT
+    deadline = monotonic() + _WAIT
     while not good(seen := look()):
-        if time.monotonic() > deadline:
+        if monotonic() > deadline:
             raise TimeoutError(f"timed out waiting for {what}: {seen}")
         time.sleep(0.02)
     return seen
+
+
+def _is_done(queue: Json) -> bool:
+    return all(queue.get(state, 0) == 0 for state in ("ready", "locked", "delayed", "blocked", "dying"))
 
 
 class Broker:
@@ -80,12 +85,21 @@ class Broker:
             self._cleanup = cleanup.pop_all()
 
     def await_done(self, topic: str, *, group: str | None = None) -> None:
-        """Waits until all jobs of a queue are finished, also delayed ones."""
-        _poll(
+        """Waits until all jobs of a queue are finished or dead, also delayed ones."""
+        _poll(f"the jobs of {topic}", lambda: self._get(queue_path(topic, group)), _is_done)
+
+    def await_success(self, topic: str, *, group: str | None = None) -> None:
+        """Like await_done, but raises AssertionError with the reasons as soon as the queue has dead letters."""
+        queue = _poll(
             f"the jobs of {topic}",
             lambda: self._get(queue_path(topic, group)),
-            lambda queue: all(queue.get(state, 0) == 0 for state in ("ready", "locked", "delayed", "blocked", "dying")),
+            lambda seen: _is_done(seen) or seen.get("dead_letters"),
         )
+        if not queue.get("dead_letter_topic"):
+            raise AssertionError(f"{topic} keeps no dead letters, so its failed jobs cannot be found; use await_done")
+        if letters := self.dead_letters(topic, 1 if queue.get("dead_letters") else 0, group=group):
+            reasons = "".join(f"\n  {letter.name}: {letter.reason}" for letter in letters)
+            raise AssertionError(f"{topic} has dead jobs:{reasons}")
 
     def dead_letters(self, topic: str, count: int, *, group: str | None = None) -> list[DeadLetter]:
         """Waits for at least `count` dead letters, and returns up to 100."""

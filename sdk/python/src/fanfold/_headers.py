@@ -1,0 +1,58 @@
+"""The headers of a delivered job."""
+
+from collections.abc import Mapping
+from typing import Any
+
+# Copies of SingleJobHeaders and IDHeaders in internal/queue/queuewire, against which interop/libraries tests them.
+SINGLE_JOB_PREFIXES = ("fanfold.", "__dlq.errors.", "aws.sns.", "amqp.header.fanfold.")
+SINGLE_JOB_NAMES = {
+    "ce_id",
+    "aws.message.id",
+    "aws.sender",
+    "amqp.message-id",
+    "amqp.dead-letter",
+    "amqp.exchange",
+    "amqp.expiration",
+    "amqp.priority",
+    "amqp.routing-key",
+    "amqp.timestamp",
+    "amqp.types",
+    "amqp.user-id",
+}
+ID_HEADERS = ("fanfold.id", "ce_id", "aws.message.id", "amqp.message-id")
+
+# Publishing chooses one of these from the data, so a new job must not inherit them.
+AUTOMATIC_TYPES = ("application/json", "text/plain", "application/octet-stream")
+
+
+class Headers(dict[str, str]):
+    """Lists only the headers that a new job may inherit. A lookup by name also finds those of this single job."""
+
+    def __init__(self, received: Mapping[str, str]) -> None:
+        self._unlisted: dict[str, str] = {}
+        for name, value in received.items():
+            if name in SINGLE_JOB_NAMES or name.startswith(SINGLE_JOB_PREFIXES):
+                self._unlisted[name] = value
+            elif name.lower() != "content-type" or value not in AUTOMATIC_TYPES:
+                self[name] = value
+
+    def __missing__(self, name: str) -> str:
+        return self._unlisted[name]
+
+    def __contains__(self, name: object) -> bool:
+        return super().__contains__(name) or name in self._unlisted
+
+    def __delitem__(self, name: str) -> None:
+        self.pop(name)
+
+    def get(self, name: str, default: Any = None) -> Any:
+        return super().get(name, self._unlisted.get(name, default))
+
+    def pop(self, name: str, *default: Any) -> Any:
+        if name in self._unlisted:
+            return super().pop(name, self._unlisted.pop(name))
+        return super().pop(name, *default)
+
+
+def id_of(headers: Mapping[str, str]) -> str | None:
+    return next((headers[name] for name in ID_HEADERS if headers.get(name)), None)

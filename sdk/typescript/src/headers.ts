@@ -1,0 +1,47 @@
+// The headers of a delivered job.
+
+// Copies of SingleJobHeaders and IDHeaders in internal/queue/queuewire, against which interop/libraries tests them.
+const SINGLE_JOB_PREFIXES = ["fanfold.", "__dlq.errors.", "aws.sns.", "amqp.header.fanfold."];
+const SINGLE_JOB_NAMES = new Set([
+  "ce_id",
+  "aws.message.id",
+  "aws.sender",
+  "amqp.message-id",
+  "amqp.dead-letter",
+  "amqp.exchange",
+  "amqp.expiration",
+  "amqp.priority",
+  "amqp.routing-key",
+  "amqp.timestamp",
+  "amqp.types",
+  "amqp.user-id",
+]);
+const ID_HEADERS = ["fanfold.id", "ce_id", "aws.message.id", "amqp.message-id"];
+
+/** Publishing chooses one of these from the data, so a new job must not inherit them. */
+const AUTOMATIC_TYPES = ["application/json", "text/plain", "application/octet-stream"];
+
+function addUnlisted(headers: Record<string, string>, name: string, received: string): void {
+  Object.defineProperty(headers, name, {
+    configurable: true,
+    get: () => received,
+    // A value that the program sets is meant to be sent.
+    set(value: string) {
+      Object.defineProperty(this, name, { value, configurable: true, enumerable: true, writable: true });
+    },
+  });
+}
+
+/** The result lists only the headers that a new job may inherit. A lookup by name also finds those of this single job. */
+export function headersOf(received: Map<string, string>): Record<string, string> {
+  const headers: Record<string, string> = {};
+  for (const [name, value] of received) {
+    if (SINGLE_JOB_NAMES.has(name) || SINGLE_JOB_PREFIXES.some((prefix) => name.startsWith(prefix))) addUnlisted(headers, name, value);
+    else if (name.toLowerCase() !== "content-type" || !AUTOMATIC_TYPES.includes(value)) headers[name] = value;
+  }
+  return headers;
+}
+
+export function idOf(received: Map<string, string>): string | undefined {
+  return ID_HEADERS.map((name) => received.get(name)).find(Boolean);
+}

@@ -1,0 +1,60 @@
+// Runs a handler inside its middleware.
+import { inspect } from "node:util";
+import { isError } from "./errors.js";
+import { revive, type Job } from "./job.js";
+import { callFromFanfold } from "./traces.js";
+
+/** Wraps a handler. `next` runs the rest of the middleware and the handler, and throws what they throw. */
+export type Middleware<T = any> = (job: Job<T>, next: () => Promise<unknown>) => unknown;
+
+/** Wraps a batch handler. `next` resolves with the handler's Map of failed jobs, if it has returned one. */
+export type BatchMiddleware<T = any> = (jobs: Job<T>[], next: () => Promise<Map<Job<T>, unknown> | void>) => unknown;
+
+type Layer<A> = (argument: A, next: () => Promise<any>) => unknown;
+
+async function call<A>(step: (argument: A) => unknown, argument: A): Promise<unknown> {
+  try {
+    const result = await callFromFanfold(step, argument);
+    if (isError(result)) throw result; // "return new Reject()" must not be an ack
+    return result;
+  } catch (error) {
+    throw revive(error); // so that a middleware can use instanceof
+  }
+}
+
+/** Guards against two slips that would acknowledge unfinished jobs: a missing `await`, and a missing `return`. */
+async function runLayer<A>(layer: Layer<A>, argument: A, inner: (argument: A) => Promise<unknown>): Promise<unknown> {
+  let running: Promise<unknown> | undefined;
+  let innerResult: unknown;
+  const runInner = async () => {
+    try {
+      innerResult = await inner(argument);
+      return innerResult;
+    } finally {
+      running = undefined;
+    }
+  };
+  const next = () => {
+    running = runInner();
+    running.catch(() => {}); // the middleware may throw without waiting for it
+    return running;
+  };
+  const step = async () => {
+    const result = await layer(argument, next);
+    return isError(result) ? result : (running ?? result ?? innerResult);
+  };
+  return call(step, argument);
+}
+
+/** The first middleware is the outermost. */
+export function withMiddleware<A>(handler: (argument: A) => unknown, middleware: readonly Layer<A>[] = []): (argument: A) => Promise<unknown> {
+  if (!Array.isArray(middleware) || middleware.some((layer) => typeof layer !== "function")) {
+    throw new TypeError(`middleware is ${inspect(middleware)}; it must be an array of functions`);
+  }
+  let wrapped = (argument: A) => call(handler, argument);
+  for (const layer of middleware.toReversed()) {
+    const inner = wrapped;
+    wrapped = (argument) => runLayer(layer, argument, inner);
+  }
+  return wrapped;
+}

@@ -61,6 +61,8 @@ class Endpoint {
   /** Its open requests that no copy can replace. */
   readonly unrepeatable = new Set<Pick<Request, "cancel">>();
   readonly #usedAt = new WeakMap<Socket, number>();
+  /** How many bytes each connection had received when it became idle. */
+  readonly #readWhenIdle = new WeakMap<Socket, number>();
   /** At the last attempt it had a bad certificate, or was not Fanfold. */
   wrong = false;
   /** How often the client has left it since its last useful response. */
@@ -76,6 +78,7 @@ class Endpoint {
     const secure = this.url.protocol === "https:";
     if (tls && !secure) throw new TypeError(`tls is set, so ${url} must begin with https`);
     this.agent = new (secure ? https : http).Agent({ ...tls, keepAlive: true, timeout: IDLE_MS });
+    this.agent.on("free", (socket: Socket) => this.#readWhenIdle.set(socket, socket.bytesRead));
   }
 
   /** Returns the text of the response, and records the progress in `attempt`. */
@@ -120,7 +123,11 @@ class Endpoint {
   dropIdle(ms: number): void {
     const limit = Date.now() - ms; // this clock goes on while the machine sleeps
     for (const sockets of Object.values(this.agent.freeSockets)) {
-      for (const socket of sockets ?? []) if (socket.readableEnded || (this.#usedAt.get(socket) ?? 0) <= limit) socket.destroy();
+      for (const socket of sockets ?? []) {
+        // A stopping node writes a 503 to an idle connection. Node.js discards that, and sees the end only later.
+        const closing = socket.readableEnded || socket.bytesRead !== this.#readWhenIdle.get(socket);
+        if (closing || (this.#usedAt.get(socket) ?? 0) <= limit) socket.destroy();
+      }
     }
   }
 

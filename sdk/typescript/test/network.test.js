@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createServer as createHTTPServer } from "node:http";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -103,6 +104,25 @@ test("a publish that times out is uncertain only if it was sent", limit, async (
   t.after(() => silent.close());
   const queue = client(t, { urls: [`https://127.0.0.1:${silent.address().port}`], timeout: 200 });
   await assert.rejects(queue.publish("q", 1), { code: "unavailable", message: /no response/ });
+});
+
+test("a connection is reused until a stopping node writes to it", limit, async (t) => {
+  const sockets = [];
+  const server = createHTTPServer((request, response) => {
+    sockets.push(request.socket);
+    request.resume().on("end", () => response.end(JSON.stringify(ok)));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const queue = client(t, { urls: [`http://127.0.0.1:${server.address().port}`] });
+  await queue.publish("q", 1);
+  await queue.publish("q", 2);
+  const body = JSON.stringify(problem(503, "unavailable", { not_stored: true }));
+  const refusal = `HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+  await new Promise((resolve) => sockets[1].write(refusal, resolve));
+  await queue.publish("q", 3);
+  assert.equal(sockets[0], sockets[1]);
+  assert.notEqual(sockets.at(-1), sockets[1]);
 });
 
 test("an unrepeatable call is repeated only if it was not carried out", limit, async (t) => {

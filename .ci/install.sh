@@ -124,7 +124,8 @@ install_postgres() {
 install_nginx() { from_conda nginx nginx; }
 
 # install_uwsgi: the Python library is tested inside it. uWSGI embeds its own Python, which needs aiohttp.
-install_uwsgi() { from_conda uwsgi uwsgi python=3.12 aiohttp; }
+# That Python is linked statically, and works only with the standard library of the same patch release.
+install_uwsgi() { from_conda uwsgi uwsgi=2.0.31 python=3.12.12 aiohttp; }
 
 # from_debian PACKAGE... installs packages, but only as root on Debian, as in a container.
 # It may be called in a condition.

@@ -62,12 +62,23 @@ func (o *QueueOptions) typedFields() (fields []typedField, _ error) {
 	return fields, nil
 }
 
-// withFieldName names the field behind the config that a broker has refused.
+// rewordedError is an error with another text.
+type rewordedError struct {
+	error
+	text string
+}
+
+func (e rewordedError) Error() string { return e.text }
+func (e rewordedError) Unwrap() error { return e.error }
+
+// withFieldName names the fields in place of the configs that a broker's error mentions.
 func withFieldName(err error, fields []typedField) error {
-	for _, f := range fields {
-		if strings.Contains(err.Error(), f.config) {
-			return fmt.Errorf("QueueOptions.%s: %w", f.name, err)
+	return rewordedError{err, setting.Reword(err.Error(), func(s setting.Setting) string {
+		for _, f := range fields {
+			if f.config == s.Config {
+				return "QueueOptions." + f.name
+			}
 		}
-	}
-	return err
+		return ""
+	})}
 }

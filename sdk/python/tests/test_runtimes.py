@@ -1,0 +1,78 @@
+"""The client in processes that fork, are patched by gevent, or have a frozen clock."""
+
+import os
+import unittest
+
+from fakes import OK, FakeNodes, endless, problem
+
+# The fork of uWSGI, which runs none of Python's hooks. The pause lets the library's thread become idle.
+FORK_IN_C = """
+import ctypes
+queue.publish("q", 1)
+threading.Event().wait(0.5)
+if ctypes.PyDLL(None).fork():
+    os.wait()
+else:
+    print(queue.publish("q", 2).name, flush=True)
+    os._exit(0)
+"""
+
+# The fake node cannot confirm acks that arrive with a take, so the handler snoozes.
+HANDLER = """
+def handle(job):
+    handled.set()
+    raise fanfold.Snooze(1)
+"""
+
+WORK_UNDER_GEVENT = """
+from gevent import monkey
+monkey.patch_all()
+logging.disable()
+print(queue.publish("q", 2).name)
+handled = threading.Event()
+queue.subscribe("q", handle, stop=handled)
+queue.close()
+"""
+
+
+class Runtimes(FakeNodes):
+    @unittest.skipUnless(hasattr(os, "fork"), "this system cannot fork")
+    def test_a_fork_without_hooks(self):
+        self.assertEqual(self.run_program(FORK_IN_C, lambda _: OK), "q:0:0\n")
+        parent, child = (call["port"] for call in self.calls)
+        self.assertNotEqual(parent, child)
+
+    def test_gevent_patches_after_the_import(self):
+        self.assertEqual(self.run_program(HANDLER + WORK_UNDER_GEVENT, endless), "q:0:0\n")
+
+    def test_gevent_patches_after_the_first_call(self):
+        program = HANDLER + 'queue.publish("q", 1)' + WORK_UNDER_GEVENT
+        self.assertEqual(self.run_program(program, endless), "q:0:0\n")
+
+    def test_timers_ignore_a_frozen_clock(self):
+        """The first publish is repeated after a pause, and the worker's timers are set while the clock is frozen."""
+        program = """
+import freezegun
+logging.disable()
+handled = threading.Event()
+with freezegun.freeze_time("2040-01-01"):
+    print(queue.publish("q", 1).name)
+    threading.Thread(target=queue.subscribe, args=("q", handle)).start()
+    handled.wait()
+queue.close()
+"""
+        refusals = iter([problem(503, "unavailable", not_stored=True)])
+        output = self.run_program(HANDLER + program, lambda call: next(refusals, endless(call)))
+        self.assertEqual(output, "q:0:0\n")
+
+    def test_a_call_ends_although_the_thread_is_blocked(self):
+        program = """
+from fanfold._background import loop
+loop().call_soon_threadsafe(threading.Event().wait)
+try:
+    fanfold.Fanfold(queue._config.urls, timeout=0.1).publish("q", 1)
+except fanfold.FanfoldError as error:
+    print(error.code, flush=True)
+os._exit(0)
+"""
+        self.assertEqual(self.run_program(program, lambda _: OK), "uncertain\n")

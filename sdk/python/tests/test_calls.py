@@ -103,3 +103,7 @@ class CallsTest(FakeNodes):
                 change("a")
             self.assertEqual(raised.exception.code, "uncertain")
         self.assertEqual(len(self.calls), 4)
+
+    def test_a_cancelled_job_is_finished_even_if_the_node_cannot_check_dead_letters(self):
+        queue = self.fake(lambda _: {"job": "q:0:0", "state": "finished", "deliveries": 0, "may_be_dead": True})
+        self.assertEqual(queue.cancel("q:0:0").state, "finished")

@@ -140,14 +140,16 @@ export class Fanfold {
   async cancel(name: string, options: { group?: string | undefined; running?: boolean | undefined } = {}): Promise<JobInfo> {
     const { group, running, ...rest } = checkOptions(options);
     refuseUnknown(rest);
-    return this.#changeJob(jobPath(name, "/cancel", group, running ? "running" : undefined));
+    const shown = await this.#changeJob(jobPath(name, "/cancel", group, running ? "running" : undefined));
+    // A cancelled job is not dead, even if the node cannot check the dead letters yet.
+    return jobInfoOf({ ...shown, may_be_dead: false });
   }
 
   /** Delivers a dead job again. `republish` allows a copy that the topic's other queues get too. */
   async retry(name: string, options: { group?: string | undefined; republish?: boolean | undefined } = {}): Promise<JobInfo> {
     const { group, republish, ...rest } = checkOptions(options);
     refuseUnknown(rest);
-    return this.#changeJob(jobPath(name, "/retry", group, republish ? "republish" : undefined));
+    return jobInfoOf(await this.#changeJob(jobPath(name, "/retry", group, republish ? "republish" : undefined)));
   }
 
   /** Creates or updates a schedule that publishes `data` at each tick. It is safe to call at each start. */
@@ -227,8 +229,8 @@ export class Fanfold {
     this.#transport.close();
   }
 
-  async #changeJob(path: string): Promise<JobInfo> {
-    return jobInfoOf(await this.#transport.call<ShownJob>("POST", path, undefined, { repeatable: false }));
+  #changeJob(path: string): Promise<ShownJob> {
+    return this.#transport.call("POST", path, undefined, { repeatable: false });
   }
 
   #describe(topic: string, options: Pick<QueueOptions, "group">): Promise<Description> {

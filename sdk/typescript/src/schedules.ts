@@ -9,7 +9,7 @@ export interface ScheduleOptions<T = any> extends Pick<PublishOptions<T>, "key" 
   cron?: string | undefined;
   /** The time zone of `cron`, such as "Europe/Berlin". The default is UTC. */
   zone?: string | undefined;
-  /** The interval in milliseconds. */
+  /** The interval in milliseconds. It must be a whole number of seconds. */
   every?: number | undefined;
   /** Which ticks get a job after an outage. The default is "latest". */
   missed?: "latest" | "none" | "all" | undefined;

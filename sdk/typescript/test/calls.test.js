@@ -104,3 +104,8 @@ test("a change that may have happened is not repeated", limit, async (t) => {
   for (const change of ["runSchedule", "deleteSchedule", "cancel", "retry"]) await assert.rejects(queue[change]("a"), { code: "uncertain" });
   assert.equal(calls.length, 4);
 });
+
+test("a cancelled job is finished, even if the node cannot check dead letters", limit, async (t) => {
+  const { queue } = await fake(t, () => ({ job: "q:0:0", state: "finished", may_be_dead: true }));
+  assert.equal((await queue.cancel("q:0:0")).state, "finished");
+});

@@ -94,6 +94,7 @@ class ScheduleOptions(TypedDict, total=False):
     zone: str | None
     """The time zone of `cron`, such as "Europe/Berlin". The default is UTC."""
     every: Duration | None
+    """The interval, in whole seconds."""
     missed: Literal["latest", "none", "all"]
     """Which ticks get a job after an outage. The default is "latest"."""
     max_missed: int

@@ -71,7 +71,10 @@ class Session:
 
     async def change_job(self, name: str, action: str, group: str | None, **flags: bool) -> JobInfo:
         path = _job_path(name, action, group, **flags)
-        return job_info_of(await self.transport.call("POST", path, repeatable=False))
+        shown = await self.transport.call("POST", path, repeatable=False)
+        if action == "/cancel":  # a cancelled job is not dead, even if the node cannot check the dead letters yet
+            shown["may_be_dead"] = False
+        return job_info_of(shown)
 
     async def schedule(self, method: str, name: str, action: str = "", body: str = "") -> Schedule:
         # A second run would publish a second job, and a second deletion would report that there is no such schedule.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
@@ -182,3 +183,13 @@ func (s *publishSink) Redrives() bool { return s.redrives }
 
 // Released does nothing, because the garbage collector frees the batch.
 func (*publishSink) Released(int) {}
+
+// MaxMessageBytes returns the max.message.bytes of a topic, or the default if this node does not know the topic.
+func (s *Service) MaxMessageBytes(topic string) int64 {
+	var own map[string]string
+	if t := s.node.Image().Topic(topic); t != nil {
+		own = t.Configs
+	}
+	c, _ := configs.EffectiveTopic(s.node.Configs(), own) // an invalid value counts as the default
+	return int64(c.MaxMessageBytes)
+}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -88,7 +89,11 @@ func (r *request) maySend() error {
 	if err != nil {
 		return refuse(queueapi.Invalid, "%v", err)
 	}
-	return r.queues.Allow(r.caller, queueapi.Need{Op: queueapi.OpDiscard, Queue: r.queueOf(name.Topic)})
+	err = r.queues.Allow(r.caller, queueapi.Need{Op: queueapi.OpDiscard, Queue: r.queueOf(name.Topic)})
+	if err != nil {
+		gateway.Drain(r.http)
+	}
+	return err
 }
 
 func (r *request) findJobs() error {

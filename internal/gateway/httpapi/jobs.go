@@ -3,8 +3,10 @@ package httpapi
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -107,9 +109,13 @@ var takeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 const keptTakeBytes = 256 << 10
 
 func (r *request) answerTake(a *takeAnswer) error {
+	size := a.valueBytes()
+	if size > streamedTakeBytes {
+		return r.streamTake(a)
+	}
 	buffer := takeBuffers.Get().(*[]byte)
 	defer takeBuffers.Put(buffer)
-	body, err := a.appendTo((*buffer)[:0])
+	body, err := a.appendTo(slices.Grow((*buffer)[:0], size+size/8))
 	if err != nil {
 		return err
 	}
@@ -121,6 +127,19 @@ func (r *request) answerTake(a *takeAnswer) error {
 	}
 	r.send(http.StatusOK, jsonType, body)
 	return nil
+}
+
+// streamedTakeBytes is the size of values above which an answer is written while it is encoded.
+const streamedTakeBytes = 2 << 20
+
+func (r *request) streamTake(a *takeAnswer) error {
+	r.begin(http.StatusOK, jsonType)
+	a.stream = r.w
+	rest, err := a.appendTo(nil)
+	if err == nil {
+		_, _ = r.w.Write(rest) // the final flush reports an error
+	}
+	return err
 }
 
 type receipts struct {
@@ -161,8 +180,19 @@ func (r *request) nack() error {
 		o.Verdict = queueapi.HandBack
 	case body.Delay != nil && o.Time.Milliseconds() == 0:
 		o.Time = queueapi.NoDelay
+	case body.Delay == nil && o.Error != queuewire.JobError{} && r.retriesWithoutEnd():
+		o.Time = endlessRetryDelay
 	}
 	return r.settle(body.receipts, o)
+}
+
+// endlessRetryDelay keeps a job whose handler always fails from spinning in a queue that retries it at once and
+// for ever, as those of AMQP and SQS do. Their own clients choose a delay, or rely on there being none.
+const endlessRetryDelay = time.Second
+
+func (r *request) retriesWithoutEnd() bool {
+	config := r.queues.Config(r.queue())
+	return config.BackoffMillis == 0 && config.DeliveryCountLimit <= 0
 }
 
 func (r *request) snooze() error {

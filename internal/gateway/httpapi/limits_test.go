@@ -16,7 +16,7 @@ func TestLimitOfBodies(t *testing.T) {
 		if chunked {
 			r.http.ContentLength = -1
 		}
-		err := r.readBody(maxMessagesBody)
+		err := r.readBody(bodyLimit{bytes: maxMessagesBody})
 		if err == nil && len(r.body) != size {
 			t.Errorf("%d bytes of %d are read", len(r.body), size)
 		}

@@ -57,16 +57,18 @@ func (r *request) parseQuery(known []string) (err error) {
 	return nil
 }
 
-// readBody reads a body of at most so many bytes. With 0 it accepts only an empty JSON object, which
+// readBody reads a body of at most so many bytes. With a limit of 0 it accepts only an empty JSON object, which
 // many libraries send with each POST.
-func (r *request) readBody(most int64) error {
+func (r *request) readBody(limit bodyLimit) error {
+	most := limit.bytes
 	err := r.buffer.Read(r.queues.Memory.Bodies, r.w, r.http, max(most, int64(len(emptyObject))))
 	switch r.body = r.buffer.Bytes; {
 	case errors.Is(err, gateway.ErrNoRoom):
 		gateway.Drain(r.http)
 		return refuse(queueapi.Throttled, "%v", err)
 	case errors.Is(err, gateway.ErrTooLarge), err == nil && int64(len(r.body)) > most && string(r.body) != emptyObject:
-		return bodyTooLarge(most)
+		r.drainTooLarge(limit)
+		return limit.refusal()
 	case err != nil:
 		return refuse(queueapi.Invalid, "%v", err)
 	}
@@ -74,13 +76,6 @@ func (r *request) readBody(most int64) error {
 }
 
 const emptyObject = "{}"
-
-func bodyTooLarge(most int64) error {
-	if most == 0 {
-		return refuse(queueapi.Invalid, "this call takes no body; its parameters belong in the query")
-	}
-	return refuse(queueapi.TooLarge, "the body of this call has at most %s", units.FormatBytes(most))
-}
 
 // decode reads the body as JSON, whatever its Content-Type is. Unknown fields are refused. A field
 // that is null counts as left out.
@@ -262,11 +257,17 @@ func (r *request) answer(status int, value any) error {
 
 // send writes an answer. It does not matter here if the client has left.
 func (r *request) send(status int, contentType string, body []byte) {
+	r.w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}
+	r.begin(status, contentType)
+	_, _ = r.w.Write(body)
+}
+
+// begin writes the status and the headers of an answer.
+func (r *request) begin(status int, contentType string) {
 	h := r.w.Header()
-	h["Content-Type"], h["Content-Length"] = []string{contentType}, []string{strconv.Itoa(len(body))}
+	h["Content-Type"] = []string{contentType}
 	h["Cache-Control"], h["X-Content-Type-Options"] = noStore, noSniff
 	gateway.BeginAnswer(r.w, status)
-	_, _ = r.w.Write(body)
 }
 
 var noStore, noSniff = []string{"no-store"}, []string{"nosniff"}

@@ -21,7 +21,7 @@ type route struct {
 	serve        func(*request) error
 }
 
-// The largest bodies: with messages, and without.
+// The largest bodies: with messages, and without. A topic may raise the first one: see limitOfMessages.
 const (
 	maxMessagesBody = 4 << 20
 	maxOtherBody    = 64 << 10
@@ -119,6 +119,7 @@ func noSuchPath(w http.ResponseWriter, _ *http.Request) {
 
 func (a *api) handler(to *route) http.HandlerFunc {
 	publishes := to.method == http.MethodPost && strings.HasPrefix(to.path, "/v1/topics/")
+	raw := publishes && strings.HasSuffix(to.path, "/messages")
 	return func(w http.ResponseWriter, from *http.Request) {
 		r := request{api: a, w: w, http: from, unsent: publishes}
 		defer r.buffer.Release()
@@ -130,11 +131,13 @@ func (a *api) handler(to *route) http.HandlerFunc {
 			gateway.Admitted(from)
 			err = r.parseQuery(to.query)
 		}
+		limit := bodyLimit{bytes: to.body}
 		if err == nil && to.body == maxMessagesBody {
 			err = r.maySend()
+			limit = r.limitOfMessages(raw)
 		}
 		if err == nil {
-			err = r.readBody(to.body)
+			err = r.readBody(limit)
 		}
 		if err == nil {
 			err = to.serve(&r)

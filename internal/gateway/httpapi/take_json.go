@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -42,6 +44,7 @@ type takeAnswer struct {
 	isLast     func(*queueapi.Job) bool
 	jobs       []queueapi.Job
 	acks       []error
+	stream     io.Writer // if it is set, the answer is written to it piece by piece, and appendTo returns only the rest
 }
 
 func (a *takeAnswer) appendTo(b []byte) ([]byte, error) {
@@ -94,7 +97,11 @@ func (a *takeAnswer) appendJob(b []byte, j *queueapi.Job) []byte {
 		b = append(b, `,"timestamp_type":"create"`...)
 	}
 	b = appendBytes(b, `,"key":`, j.Key, keyInBase64)
-	b = appendBytes(b, `,"value":`, j.Value, valueInBase64)
+	if a.stream != nil && len(j.Value) > 0 {
+		b = a.streamValue(b, j.Value)
+	} else {
+		b = appendBytes(b, `,"value":`, j.Value, valueInBase64)
+	}
 	if len(j.Headers) == 0 {
 		return append(b, '}')
 	}
@@ -109,6 +116,32 @@ func (a *takeAnswer) appendJob(b []byte, j *queueapi.Job) []byte {
 		b = append(b, '}')
 	}
 	return append(b, "]}"...)
+}
+
+// streamedPiece is how many bytes of a value are encoded at a time. Base64 needs a multiple of three.
+const streamedPiece = 24 << 10
+
+// streamValue is appendBytes for a value whose JSON, which may be six times as large, must not be in memory.
+func (a *takeAnswer) streamValue(b, value []byte) []byte {
+	encode, end := appendEscaped[[]byte], `"`
+	if !utf8.Valid(value) {
+		encode, end = base64.StdEncoding.AppendEncode, `"`+valueInBase64
+	}
+	b = append(b, `,"value":"`...)
+	for piece := range slices.Chunk(value, streamedPiece) {
+		b = encode(b, piece)
+		_, _ = a.stream.Write(b) // the final flush reports an error
+		b = b[:0]
+	}
+	return append(b, end...)
+}
+
+// valueBytes returns the size of all values.
+func (a *takeAnswer) valueBytes() (size int) {
+	for i := range a.jobs {
+		size += len(a.jobs[i].Value)
+	}
+	return size
 }
 
 const (
@@ -145,8 +178,12 @@ func needsEscape(c byte) bool { return c < ' ' || c == '"' || c == '\\' }
 
 // appendText writes a field whose text is valid UTF-8.
 func appendText[T string | []byte](b []byte, field string, text T) []byte {
-	const hex = "0123456789abcdef"
 	b = append(append(b, field...), '"')
+	return append(appendEscaped(b, text), '"')
+}
+
+func appendEscaped[T string | []byte](b []byte, text T) []byte {
+	const hex = "0123456789abcdef"
 	done := 0
 	for i := range len(text) {
 		c := text[i]
@@ -161,5 +198,5 @@ func appendText[T string | []byte](b []byte, field string, text T) []byte {
 			b = append(b, '\\', 'u', '0', '0', hex[c>>4], hex[c&0xf])
 		}
 	}
-	return append(append(b, text[done:]...), '"')
+	return append(b, text[done:]...)
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"reflect"
 	"slices"
@@ -62,5 +63,11 @@ func compareTakeAnswer(t *testing.T, text []byte) {
 	}}))
 	if got := parse(a.appendTo(nil)); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
+	}
+	var streamed bytes.Buffer
+	a.stream = &streamed
+	rest, err := a.appendTo(nil)
+	if got := parse(append(streamed.Bytes(), rest...), err); !reflect.DeepEqual(got, want) {
+		t.Errorf("streamed %v\nwant %v", got, want)
 	}
 }

@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,7 +17,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/stack"
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -166,177 +162,33 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 		if err != nil || len(taken.Deliveries) == 0 {
 			return head, 0, err
 		}
-		room, ok := l.roomToRead(ctx, &taken)
-		if !ok { // the caller asks again
-			taken.Release()
-			p.Return(member, taken.Deliveries)
-			return head, 0, nil
-		}
-		a := takeAnswer{deliveries: map[int64]*share.Delivery{}, body: slices.Clip(head), extras: extras}
-		err = a.read(&taken)
-		l.reading.Release(room)
+		a := takeAnswer{body: slices.Clip(head), extras: extras, limit: min(2*fetch.MaxBytes, MaxBytes)}
+		err = l.readJobs(ctx, &a, &taken)
 		taken.Release()
 		if err != nil {
 			p.Return(member, taken.Deliveries)
+			if errors.Is(err, errNoRoom) { // the caller asks again
+				return head, 0, nil
+			}
 			return nil, 0, err
 		}
 		for _, ack := range a.others {
 			p.Acknowledge(member, []share.Acknowledgement{ack}, func(error) {}) // after an error their locks run out
 		}
+		if len(a.offsets) > 0 && !fetch.Limits.Looks {
+			err = p.StoreLease(ctx, member)
+		}
+		l.reading.Release(a.room)
 		if len(a.offsets) == 0 {
 			continue
 		}
-		if fetch.Limits.Looks {
-			return a.body, len(a.offsets), nil
-		}
-		if err := p.StoreLease(ctx, member); err != nil || !p.TooLate(&taken) {
+		if fetch.Limits.Looks || err != nil || !p.TooLate(&taken) {
 			return a.body, len(a.offsets), err
 		}
 		if _, err := p.Settle(ctx, member, a.offsets, nil, share.Release, share.Options{NotStarted: true}, share.Terms{}); err != nil {
 			return nil, 0, err
 		}
 	}
-}
-
-// A node reads readingBytes of large takes at a time. A smaller take than leastReading does not count.
-const (
-	readingBytes  = 32 << 20
-	leastReading  = 256 << 10
-	readingWithin = time.Second
-)
-
-// roomToRead makes large takes wait for each other. One message can be a job of hundreds of queues at the
-// same moment, and their takers learn its size only from the answer.
-func (l *Leases) roomToRead(ctx context.Context, taken *sharehub.Taken) (room int64, ok bool) {
-	for part := range taken.Parts {
-		room += int64(part.Len())
-	}
-	if room < leastReading {
-		return 0, true
-	}
-	if room, ok := l.reading.TryAcquire(room); ok {
-		return room, true
-	}
-	ctx, cancel := context.WithTimeout(ctx, readingWithin)
-	defer cancel()
-	return l.reading.Acquire(room, ctx.Done())
-}
-
-// takeAnswer turns acquired records into the answer of a take.
-type takeAnswer struct {
-	deliveries map[int64]*share.Delivery // the acquired offsets that are not dealt with yet
-	extras     bool                      // see lockJobs
-	body       []byte
-	offsets    []int64                 // of the jobs in body
-	begins     []int                   // where each of them begins in body; only kept for listByKey
-	full       bool                    // a job did not fit; later ones are left out too, as they may have its key
-	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
-}
-
-// readRooms has buffers for the batches of a take. Its answer has copies.
-var readRooms = sync.Pool{New: func() any { return new([]byte) }}
-
-func (a *takeAnswer) read(taken *sharehub.Taken) error {
-	for i := range taken.Deliveries {
-		d := &taken.Deliveries[i]
-		if !a.extras {
-			d.Uncounted = 0
-		}
-		for offset := d.First; offset <= d.Last; offset++ {
-			a.deliveries[offset] = d
-		}
-	}
-	if taken.ByKey != nil {
-		a.begins = make([]int, 0, len(a.deliveries)+1)
-	}
-	for part := range taken.Parts {
-		if err := a.readPart(part); err != nil {
-			return err
-		}
-	}
-	for offset := range a.deliveries { // compaction has removed these
-		a.leaveOut(offset, share.Gap, share.Options{})
-	}
-	if taken.ByKey != nil {
-		a.listByKey(taken.ByKey)
-	}
-	return nil
-}
-
-// listByKey puts the jobs in body into the order of some deliveries.
-func (a *takeAnswer) listByKey(order []share.Delivery) {
-	a.begins = append(a.begins, len(a.body))
-	listed := append(make([]byte, 0, len(a.body)), a.body[:a.begins[0]]...)
-	for _, d := range order {
-		from, _ := slices.BinarySearch(a.offsets, d.First)
-		to, _ := slices.BinarySearch(a.offsets, d.Last+1)
-		listed = append(listed, a.body[a.begins[from]:a.begins[to]]...)
-	}
-	a.body = listed
-}
-
-func (a *takeAnswer) readPart(part log.Range) error {
-	room := readRooms.Get().(*[]byte)
-	raw := slices.Grow((*room)[:0], part.Len())[:part.Len()]
-	if *room = raw; cap(raw) <= 2*MaxHeldBytes {
-		defer readRooms.Put(room)
-	}
-	if _, err := part.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read jobs: %w", err)
-	}
-	if h, err := record.ParseHeader(raw); err == nil { // the first batch shows how large the jobs are
-		each, jobs := int64(h.Bytes())/max(h.NextOffset()-h.BaseOffset, 1)+1, len(a.deliveries)
-		a.body = slices.Grow(a.body, int(min(int64(len(raw)), each*int64(jobs)))+16*jobs)
-	}
-	for len(raw) > 0 && len(a.deliveries) > 0 {
-		h, err := record.ParseHeader(raw)
-		if err != nil || h.Bytes() > len(raw) {
-			return fmt.Errorf("read jobs: %w", errors.Join(io.ErrUnexpectedEOF, err))
-		}
-		a.readBatch(&h, raw[:h.Bytes()])
-		raw = raw[h.Bytes():]
-	}
-	return nil
-}
-
-func (a *takeAnswer) readBatch(h *record.Header, batch []byte) {
-	for r, err := range record.Records(batch, record.Limits{}) {
-		if err != nil { // this counts as a failed delivery, so the jobs end as dead letters
-			for offset := range a.deliveries {
-				if h.BaseOffset <= offset && offset <= h.LastOffset() {
-					a.leaveOut(offset, share.Release, share.Options{Reason: "The broker cannot decode the record's batch: " + err.Error()})
-				}
-			}
-			return
-		}
-		offset := h.RecordOffset(r)
-		delivery, acquired := a.deliveries[offset]
-		if !acquired {
-			continue
-		}
-		before := len(a.body)
-		if before <= MaxBytes && !a.full {
-			a.body = appendJob(a.body, h, r, *delivery, a.extras)
-		}
-		if a.full = a.full || len(a.body) > MaxBytes && len(a.offsets) > 0; a.full {
-			a.body = a.body[:before]
-			a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
-		} else {
-			a.offsets = append(a.offsets, offset)
-			if a.begins != nil {
-				a.begins = append(a.begins, before)
-			}
-			delete(a.deliveries, offset)
-		}
-		if len(a.deliveries) == 0 {
-			return
-		}
-	}
-}
-
-func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
-	delete(a.deliveries, offset)
-	a.others = append(a.others, share.Acknowledgement{First: offset, Last: offset, Types: []share.Type{t}, Options: o})
 }
 
 // settleHere returns the share.Standing of the lease for each offset of the request.

@@ -42,7 +42,7 @@ type Config struct {
 // Leases takes and settles jobs for the callers of one node, and answers the other nodes.
 type Leases struct {
 	Config
-	reading *budget.Budget // see roomToRead
+	reading *budget.Budget // see readJobs
 
 	mu struct {
 		sync.Mutex

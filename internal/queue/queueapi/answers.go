@@ -46,7 +46,7 @@ func (s *Service) RoomForJobs(ctx context.Context, c Caller, q Queue, take Take,
 		return jobs, nil, nil
 	}
 	room := s.Memory.Answers.Claim(budget.Owner{User: c.Principal.Name, Part: q.Topic})
-	if s.awaitRoom(ctx, room, bytes, keepJobsFor) {
+	if room.Try(bytes) || s.awaitRoomWithJobs(ctx, room, bytes) {
 		return jobs, room, nil
 	}
 	for i := range jobs {
@@ -62,6 +62,16 @@ func (s *Service) RoomForJobs(ctx context.Context, c Caller, q Queue, take Take,
 	jobs, err := s.Take(ctx, c, q, take)
 	room.Force(answerBytes(jobs))
 	return jobs, room, err
+}
+
+// awaitRoomWithJobs waits briefly for room, unless too many jobs are waiting like this already.
+func (s *Service) awaitRoomWithJobs(ctx context.Context, room *budget.Claim, bytes int64) bool {
+	kept, ok := s.Memory.keptJobs.TryAcquire(bytes / answerCopies)
+	if !ok {
+		return false
+	}
+	defer s.Memory.keptJobs.Release(kept)
+	return s.awaitRoom(ctx, room, bytes, keepJobsFor)
 }
 
 func answerBytes(jobs []Job) (bytes int64) {

@@ -15,17 +15,19 @@ import (
 // Each stage of a message has a fixed part. A caller waits only for a later stage than those that it
 // holds, so somebody can always go on.
 type Memory struct {
-	Bodies     *budget.Uploads // bodies of HTTP requests, until they are answered
-	Unfinished *budget.Growing // messages of AMQP that are incomplete or not committed
-	Outboxes   int64           // the limit for messages of AMQP that wait for their queues; the gateway counts them
-	Decoded    *Stage          // decoded JSON, and the envelopes of SNS
-	copies     *Stage          // record batches, until they are committed
+	Bodies      *budget.Uploads // bodies of HTTP requests, until they are answered
+	LargestBody int64           // the limit for one of them, so that its decoded form and its copies fit the budget too
+	Unfinished  *budget.Growing // messages of AMQP that are incomplete or not committed
+	Outboxes    int64           // the limit for messages of AMQP that wait for their queues; the gateway counts them
+	Decoded     *Stage          // decoded JSON, and the envelopes of SNS
+	copies      *Stage          // record batches, until they are committed
 
 	// What leaves the node has 1.5 times as much on top. Its holders wait for clients and endpoints, and for no stage.
 	Pushes     *budget.Fair   // jobs whose requests are open, by queue
 	takes      *budget.Budget // jobs on their way to the pushes
 	pages      *budget.Fair   // pages of streams, by user and topic
 	Answers    *budget.Fair   // searches, lists and large takes, until their answers are written
+	keptJobs   *budget.Budget // jobs that wait for room in Answers
 	Deliveries *budget.Fair   // messages for consumers of AMQP, until they are written; by connection
 	Leaving    int64          // the limit for these, together with exclusive queues and direct replies of AMQP
 
@@ -42,6 +44,7 @@ func NewMemory(bytes int64) *Memory {
 	bytes = cmp.Or(bytes, defaultMemory)
 	return &Memory{
 		Bodies:       budget.NewUploads(bytes / 4),
+		LargestBody:  bytes / 8,
 		Unfinished:   budget.NewGrowing(bytes / 4),
 		Outboxes:     bytes / 8,
 		Decoded:      newStage(bytes / 8),
@@ -50,6 +53,7 @@ func NewMemory(bytes int64) *Memory {
 		takes:        budget.New(bytes / 8),
 		pages:        budget.NewFair(bytes / 4),
 		Answers:      budget.NewFair(bytes / 4),
+		keptJobs:     budget.New(bytes / 8),
 		Deliveries:   budget.NewFair(bytes / 8 * 3),
 		largeBatches: budget.New(1),
 		Leaving:      min(bytes, 1<<50) / 2 * 3,
@@ -62,7 +66,7 @@ func (m *Memory) Used() int64 {
 }
 
 func (m *Memory) usedToLeave() int64 {
-	return m.Pushes.Used() + m.takes.Used() + m.pages.Used() + m.Answers.Used() + m.Deliveries.Used()
+	return m.Pushes.Used() + m.takes.Used() + m.pages.Used() + m.Answers.Used() + m.keptJobs.Used() + m.Deliveries.Used()
 }
 
 // Readers returns the budget for exclusive queues and direct replies of AMQP: what the others leave. The gateway counts it.

@@ -162,6 +162,9 @@ func (s *Service) AwaitLeader(ctx context.Context, topic string) error {
 	return classify(inner(s).AwaitLeader(ctx, t.ID, s.anyPartition(t)), Unavailable)
 }
 
+// MaxMessageBytes returns the max.message.bytes of a topic, or the default if there is no such topic.
+func (s *Service) MaxMessageBytes(topic string) int64 { return inner(s).MaxMessageBytes(topic) }
+
 // anyPartition returns the partition for the messages of one call that have no key. It is chosen at
 // random, and those without a leader are skipped.
 func (s *Service) anyPartition(t *cluster.Topic) (number int32) {

@@ -82,21 +82,37 @@ func (p *Partition) decode(k *logScan, b *share.Read, raw []byte, from int64) er
 	if err != nil || !decodesAll(&p.mu.config) && !mayHaveHeaders(&h, raw) {
 		return err
 	}
-	for r, err := range record.Records(raw, record.Limits{MaxDecompressedBytes: maxDecompressedBytes}) {
+	from, err = p.noteRecords(k, b, &h, raw, from, largeBatchBytes)
+	if e, ok := errors.AsType[*record.Error](err); ok && e.Kind == record.TooLarge {
+		p.hub.largeBatch.Lock()
+		defer p.hub.largeBatch.Unlock()
+		_, err = p.noteRecords(k, b, &h, raw, from, maxDecompressedBytes)
+	}
+	return err
+}
+
+// largeBatchBytes is the decompressed size above which the partitions of a node decode one batch at a time. All
+// queues of a topic get to the same batch at the same moment.
+const largeBatchBytes = 4 << 20
+
+// noteRecords is decode for a batch that decompresses to at most limit bytes. It returns the offset at which
+// to continue after an error.
+func (p *Partition) noteRecords(k *logScan, b *share.Read, h *record.Header, raw []byte, from int64, limit int) (next int64, _ error) {
+	for r, err := range record.Records(raw, record.Limits{MaxDecompressedBytes: limit}) {
 		if err != nil {
-			return err
+			return from, err
 		}
 		offset := h.RecordOffset(r)
 		if offset > b.Last {
 			break
 		}
 		if offset >= from { // a producer's offsets may be out of order
-			p.note(b, offset, &h, r)
+			p.note(b, offset, h, r)
 			from = offset + 1
 			k.decoded++
 		}
 	}
-	return nil
+	return from, nil
 }
 
 // decodesAll reports whether a group needs to know something of records that have none of Fanfold's

@@ -90,6 +90,7 @@ type Hub struct {
 	changed         chan struct{} // see Changed
 	deadLetterSlots chan struct{} // a semaphore that limits how many partitions write dead letters at a time
 	inspections     chan struct{} // has an entry for each call of inspect that reads
+	largeBatch      sync.Mutex    // see largeBatchBytes; it is taken under a partition's mu, and its holder only computes
 
 	mu struct {
 		sync.Mutex

@@ -205,3 +205,24 @@ func TestKillDuringAShutdownIsAnInterruption(t *testing.T) {
 		s.wantHistory("q:0:0", "interrupted interrupted interrupted failed*")
 	})
 }
+
+// The queues of AMQP and SQS have neither a backoff nor a delivery limit.
+func TestFailingJobDoesNotSpinInAQueueWithoutLimits(t *testing.T) {
+	const failure = `,"error":{"type":"ValueError","message":"not JSON"}`
+	withAPI(t, 1, `{"backoff":"0s","max_deliveries":-1,"dead_letter_topic":"","partitions":1}`, func(s *apiRig) {
+		s.publish(1, "", "broken")
+		for range 10 {
+			s.settle(1, "nack", s.take(1, "wait=2s", 1)[0], failure, http.StatusOK)
+			s.publish(1, "", "sound")
+			s.settle(1, "ack", s.take(1, "max=2", 1)[0], "", http.StatusOK)
+			s.take(1, "wait=500ms", 0)
+		}
+		s.settle(1, "nack", s.take(1, "wait=2s", 1)[0], failure+`,"delay":"0s"`, http.StatusOK)
+		s.settle(1, "nack", s.take(1, "", 1)[0], "", http.StatusOK)
+		s.want(1, "PUT /v1/queues/q", `{"max_deliveries":100}`, http.StatusOK)
+		s.settle(1, "nack", s.take(1, "", 1)[0], failure, http.StatusOK)
+		if j := s.take(1, "", 1)[0]; *j.Value != "broken" {
+			s.T.Errorf("the last job is %q", *j.Value)
+		}
+	})
+}

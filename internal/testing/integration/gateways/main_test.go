@@ -46,7 +46,7 @@ func serve(dir string) error {
 	if err := s.WaitReady(context.Background()); err != nil {
 		return err
 	}
-	fmt.Println(s.Web.Addr(), s.SQS.Addr(), s.AMQP.Addr())
+	fmt.Println(s.Web.Addr(), s.SQS.Addr(), s.AMQP.Addr(), s.Broker.Addr("PLAINTEXT"))
 	select {}
 }
 

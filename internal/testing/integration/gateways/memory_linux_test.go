@@ -29,9 +29,9 @@ const capMiB = 512
 
 // capped is a node in a process that is killed when it passes capMiB, as in a container.
 type capped struct {
-	t              *testing.T
-	pid            int
-	web, aws, amqp string
+	t                     *testing.T
+	pid                   int
+	web, aws, amqp, kafka string
 }
 
 func startCapped(t *testing.T) capped {
@@ -55,7 +55,7 @@ func startCapped(t *testing.T) capped {
 	})
 	must(t, p.Await(t.Context(), func(out string) bool { return strings.HasSuffix(out, "\n") }))
 	n := capped{t: t, pid: p.PID()}
-	must(t, errOf(fmt.Sscan(p.Stdout(), &n.web, &n.aws, &n.amqp)))
+	must(t, errOf(fmt.Sscan(p.Stdout(), &n.web, &n.aws, &n.amqp, &n.kafka)))
 	return n
 }
 

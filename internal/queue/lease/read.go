@@ -23,6 +23,8 @@ const (
 	readingWithin = time.Second
 	// leastReading is the size below which a take needs no room.
 	leastReading = 256 << 10
+	// firstAllowance covers the largest batches that producers make by default, so these are decoded only once.
+	firstAllowance = 1 << 20
 	// largeAnswer is the size above which an answer keeps its room until the locks are stored. Smaller ones do not,
 	// so that a queue whose state is slow to store cannot hold up the usual takes of other queues.
 	largeAnswer = 2 << 20
@@ -43,7 +45,7 @@ func (l *Leases) readJobs(ctx context.Context, a *takeAnswer, taken *sharehub.Ta
 		stored += part.Len()
 	}
 	empty := *a
-	for allowance, needs := leastReading, stored; ; {
+	for allowance, needs := firstAllowance, stored; ; {
 		room, ok := l.roomToRead(ctx, int64(needs))
 		if !ok {
 			return errNoRoom

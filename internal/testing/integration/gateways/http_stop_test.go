@@ -47,3 +47,16 @@ func TestOrderlyStopLeavesNoPublishInDoubt(t *testing.T) {
 		}
 	})
 }
+
+func TestStoppingNodeIsNotReadyButServes(t *testing.T) {
+	n := startNode(t, nil, nil)
+	status := func(method, path string) int {
+		response, _ := sendRequest(t, newRequest(t, method, n.url+path, ""))
+		return response.StatusCode
+	}
+	eventually(t, "readiness", func() bool { return status(http.MethodGet, "/readyz") == http.StatusOK })
+	n.Drain()
+	if ready, put := status(http.MethodGet, "/readyz"), status(http.MethodPut, "/v1/queues/q"); ready != http.StatusServiceUnavailable || put != http.StatusCreated {
+		t.Errorf("/readyz has status %d, and the API %d", ready, put)
+	}
+}

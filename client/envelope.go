@@ -1,12 +1,12 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -90,8 +90,8 @@ func Event(ctx context.Context, topic string, e Envelope, value any) (Message, e
 	return m, nil
 }
 
-// Handle returns a handler for messages in JSON. If T is string, []byte or any, a value that is not JSON, and
-// whose content type does not say that it is, arrives as it was published. Of an event in CloudEvents' structured
+// Handle returns a handler for messages in JSON. If T is string, []byte or any, a value arrives as it was
+// published if it has another content type, or has none and is not JSON. Of an event in CloudEvents' structured
 // mode the handler gets the data, unless T is a struct for the whole event, with a field for its data or its specversion.
 //
 // A message that cannot be decoded fails like any other: a newer worker may understand it, and a queue without dead
@@ -100,8 +100,12 @@ func Event(ctx context.Context, topic string, e Envelope, value any) (Message, e
 func Handle[T any](handler func(ctx context.Context, value T, m *Message) error) Handler {
 	return func(ctx context.Context, m *Message) error {
 		var value T
+		if m.isPlain(&value) {
+			m.decodePlain(&value)
+			return handler(ctx, value, m)
+		}
 		err := m.decodeJSON(&value)
-		if err == nil || m.decodePlain(&value) {
+		if err == nil {
 			return handler(ctx, value, m)
 		}
 		err = fmt.Errorf("the message is no %T in JSON: %w", value, err)
@@ -112,25 +116,33 @@ func Handle[T any](handler func(ctx context.Context, value T, m *Message) error)
 	}
 }
 
-// decodePlain stores a value that is not meant to be JSON, and reports whether the target can hold it.
-func (m *Message) decodePlain(into any) bool {
-	if strings.Contains(strings.ToLower(string(m.contentType())), "json") {
+// isPlain reports whether a value is not meant to be JSON, and the target can hold it as it is.
+func (m *Message) isPlain(target any) bool {
+	switch target.(type) {
+	case *string, *[]byte, *any:
+	default:
 		return false
 	}
-	switch to := into.(type) {
+	if kind := m.contentType(); len(kind) > 0 {
+		return !bytes.Contains(bytes.ToLower(kind), []byte("json"))
+	}
+	return !json.Valid(m.Value)
+}
+
+// decodePlain stores the value in a target that isPlain has accepted.
+func (m *Message) decodePlain(target any) {
+	switch to := target.(type) {
 	case *string:
 		*to = string(m.Value)
 	case *[]byte:
 		*to = m.Value
 	case *any:
 		*to = m.Value
-		if utf8.Valid(m.Value) {
+		kind := bytes.ToLower(m.contentType())
+		if utf8.Valid(m.Value) && (len(kind) == 0 || bytes.HasPrefix(kind, []byte("text/"))) {
 			*to = string(m.Value)
 		}
-	default:
-		return false
 	}
-	return true
 }
 
 // isOfStream reports whether [Client.SubscribeInOrder] has delivered the message.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -62,4 +63,15 @@ func isInherited(h Header) bool {
 	marked, _ := deliveredNames.Load(h.Key)
 	name, known := marked.(string)
 	return known && unsafe.StringData(name) == unsafe.StringData(h.Key)
+}
+
+// withOneContentType keeps only the first content type. A message of [JSON] has a second one if a handler has
+// appended the headers of its job, and the other libraries would believe that one.
+func withOneContentType(headers []Header) []Header {
+	isType := func(h Header) bool { return strings.EqualFold(h.Key, headerContent) }
+	rest := slices.IndexFunc(headers, isType) + 1
+	if rest == 0 || !slices.ContainsFunc(headers[rest:], isType) {
+		return headers
+	}
+	return slices.Concat(headers[:rest], slices.DeleteFunc(slices.Clone(headers[rest:]), isType))
 }

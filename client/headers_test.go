@@ -52,7 +52,12 @@ func TestHeadersThatArePassedOn(t *testing.T) {
 
 	forwarded := *order
 	forwarded.Topic = "invoices"
+	oneByOne := client.Message{Topic: "invoices"}
+	for _, h := range order.Headers {
+		oneByOne.SetHeader(h.Key, string(h.Value))
+	}
 	for _, m := range []client.Message{
+		oneByOne,
 		{Topic: "invoices", Headers: order.Headers},
 		{Topic: "invoices", Headers: slices.Clone(order.Headers)},
 		{Topic: "invoices", Headers: order.Headers, ID: "own"},
@@ -62,11 +67,25 @@ func TestHeadersThatArePassedOn(t *testing.T) {
 		must(t, c.Publish(t.Context(), m))
 	}
 	var got []string
-	for _, m := range receive(t, c, "invoices", 5) {
+	for _, m := range receive(t, c, "invoices", 6) {
 		got = append(got, fmt.Sprintf("%s/%d/%s", m.ID, m.Priority, m.Header("tenant")))
 	}
-	if want := []string{"/0/7", "/0/7", "own/0/7", "explicit/0/7", "order-1/9/7"}; !slices.Equal(got, want) {
+	if want := []string{"/0/7", "/0/7", "/0/7", "own/0/7", "explicit/0/7", "order-1/9/7"}; !slices.Equal(got, want) {
 		t.Errorf("ID, priority and tenant are %q, want %q", got, want)
+	}
+}
+
+func TestPassedHeadersDoNotReplaceTheContentType(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("jobs")
+	c := b.Client()
+	m, err := client.JSON("jobs", 1)
+	must(t, err)
+	m.Headers = append(m.Headers, headers("Content-Type", "application/gzip", "tenant", "7")...)
+	must(t, c.Publish(t.Context(), m))
+	if got, want := receive(t, c, "jobs", 1)[0].Headers, headers("content-type", "application/json", "tenant", "7"); !reflect.DeepEqual(got, want) {
+		t.Errorf("the headers are %s, want %s", got, want)
 	}
 }
 
@@ -137,6 +156,8 @@ func TestHandleTakesValuesThatAreNotJSON(t *testing.T) {
 		{"17", "", 17.0},
 		{"to: ada", "", "to: ada"},
 		{"to: ada", "text/plain", "to: ada"},
+		{"null", "text/plain", "null"},
+		{"17", "application/octet-stream", []byte("17")},
 		{"", "", ""},
 		{"\xff", "", []byte{0xff}},
 		{"to: ada", "Application/JSON", nil},

@@ -173,7 +173,7 @@ func (m *Message) SetHeader(name, value string) {
 		}
 	}
 	m.Headers = append(kept, Header{Key: name, Value: []byte(value)})
-	if name == headerID {
+	if name == headerID && !isInherited(Header{Key: name}) {
 		m.ID = value
 	} else if m.in != nil && isIDHeader(name) {
 		m.ID = idOf(m.Headers)

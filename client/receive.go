@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 )
@@ -23,6 +24,9 @@ func (c *Client) Receive(ctx context.Context, queue string, options Options) (*R
 	o, err := options.withDefaults(queue)
 	if err != nil {
 		return nil, fmt.Errorf("receive: %w", err)
+	}
+	if len(o.Middleware) > 0 {
+		return nil, errors.New("receive: Options.Middleware wraps a handler, and a Receiver has none")
 	}
 	m, err := c.newMember(queue, &o, o.Concurrency)
 	if err != nil {

@@ -54,7 +54,7 @@ type Options struct {
 	// refuses this option, because it needs no queue.
 	RequireQueue bool
 	// Middleware wraps the handler of Subscribe or SubscribeInOrder. The first one is the outermost.
-	// SubscribeBatch refuses this option, because its handler has another type: wrap that handler yourself.
+	// SubscribeBatch and Receive refuse this option, because they have no [Handler].
 	Middleware []Middleware
 }
 
@@ -85,6 +85,8 @@ func (o Options) withDefaults(queue string) (Options, error) {
 		return o, errors.New("the name of the queue is empty")
 	case o.Concurrency < 0 || o.BatchSize < 0 || o.BatchWait < 0 || o.Grace < 0 || o.Timeout < 0:
 		return o, errors.New("an option is below zero")
+	case slices.ContainsFunc(o.Middleware, func(m Middleware) bool { return m == nil }):
+		return o, errors.New("an entry of Options.Middleware is nil")
 	}
 	if o.Group == "" {
 		o.Group = queue

@@ -37,6 +37,13 @@ class EncodingTest(FakeNodes):
         self.assertEqual(json.loads(value), [want])
         self.assertRaisesRegex(TypeError, "type set.*encode option", self.sent, {"tags": {1}})
 
+    def test_a_message_is_not_data(self):
+        self.assertRaisesRegex(TypeError, "only for publish_batch", self.sent, [Message(1)])
+
+    def test_a_cloud_event_gets_an_id(self):
+        message = json.loads(encode_message(Message(1, id="7", headers={"ce_specversion": "1.0"}), None, None).json)
+        self.assertIn({"key": "ce_id", "value": "7"}, message["headers"])
+
     def test_the_result_of_encode_chooses_the_content_type(self):
         self.assertEqual(self.sent({1}, encode=list), ("application/json", "[1]"))
         self.assertEqual(self.sent(1, encode=str), ("text/plain", "1"))

@@ -81,6 +81,10 @@ class HeadersTest(HandlerTest):
         del job.headers["ce_id"]
         self.assertNotIn("ce_id", job.headers)
 
+    def test_the_content_type_is_not_passed_on(self):
+        job = self.delivered(headers=headers(("Content-Type", "text/plain; charset=utf-8")))
+        self.assertEqual((dict(job.headers), job.headers["Content-Type"]), ({}, "text/plain; charset=utf-8"))
+
     def test_the_outbox_gives_a_job_with_passed_headers_a_new_id(self):
         class Cursor:
             fetchone = None
@@ -148,6 +152,11 @@ class MiddlewareTest(HandlerTest):
 
         self.assertEqual(self.verdict(lambda _: fail(), middleware=[convert]), "reject jam")
         self.assertEqual(self.verdict(lambda _: OSError("returned"), middleware=[convert]), "reject returned")
+
+    def test_only_true_acknowledges_a_job_whose_handler_has_not_run(self):
+        for slip in (lambda _, call_next: call_next, lambda _, __: None):
+            self.assertRegex(self.verdict(self.fail, middleware=[slip]), "^nack .* to skip the handler, return True")
+        self.assertEqual(self.verdict(self.fail, middleware=[lambda _, __: True]), "ack")
 
     def test_a_forgotten_return_keeps_the_failures_of_a_batch(self):
         def forgetful(batch, call_next):

@@ -1,9 +1,9 @@
-"""The client in processes that fork, are patched by gevent, or have a frozen clock."""
+"""The client in processes that fork, are patched by gevent, have a frozen clock, or run Flask."""
 
 import os
 import unittest
 
-from fakes import OK, FakeNodes, endless, problem
+from fakes import OK, FakeNodes, endless, jobs, problem
 
 # The fork of uWSGI, which runs none of Python's hooks. The pause lets the library's thread become idle.
 FORK_IN_C = """
@@ -64,6 +64,24 @@ queue.close()
         refusals = iter([problem(503, "unavailable", not_stored=True)])
         output = self.run_program(HANDLER + program, lambda call: next(refusals, endless(call)))
         self.assertEqual(output, "q:0:0\n")
+
+    def test_each_job_has_its_own_flask_application_context(self):
+        program = """
+import flask
+logging.disable()
+app = flask.Flask("shop")
+app.teardown_appcontext(lambda error: print("closed", flask.g.get("session")))
+handled = threading.Event()
+def use_session(job):
+    flask.g.setdefault("session", job.name)
+    if job.name == "b":
+        handled.set()
+with app.app_context():
+    queue.subscribe("q", lambda job: use_session(job) or fanfold.Snooze(1), stop=handled)
+"""
+        takes = iter([jobs(90_000, "a"), jobs(90_000, "b")])
+        output = self.run_program(program, lambda call: next(takes, jobs(0)) if call["action"] == "take" else OK)
+        self.assertEqual(output, "closed a\nclosed b\nclosed None\n")
 
     def test_a_call_ends_although_the_thread_is_blocked(self):
         program = """

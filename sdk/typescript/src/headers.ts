@@ -18,8 +18,10 @@ const SINGLE_JOB_NAMES = new Set([
 ]);
 const ID_HEADERS = ["fanfold.id", "ce_id", "aws.message.id", "amqp.message-id"];
 
-/** Publishing chooses one of these from the data, so a new job must not inherit them. */
-const AUTOMATIC_TYPES = ["application/json", "text/plain", "application/octet-stream"];
+/** The content type describes this job's value. Publishing chooses that of a new job from its data. */
+function isUnlisted(name: string): boolean {
+  return SINGLE_JOB_NAMES.has(name) || SINGLE_JOB_PREFIXES.some((prefix) => name.startsWith(prefix)) || name.toLowerCase() === "content-type";
+}
 
 function addUnlisted(headers: Record<string, string>, name: string, received: string): void {
   Object.defineProperty(headers, name, {
@@ -36,8 +38,8 @@ function addUnlisted(headers: Record<string, string>, name: string, received: st
 export function headersOf(received: Map<string, string>): Record<string, string> {
   const headers: Record<string, string> = {};
   for (const [name, value] of received) {
-    if (SINGLE_JOB_NAMES.has(name) || SINGLE_JOB_PREFIXES.some((prefix) => name.startsWith(prefix))) addUnlisted(headers, name, value);
-    else if (name.toLowerCase() !== "content-type" || !AUTOMATIC_TYPES.includes(value)) headers[name] = value;
+    if (isUnlisted(name)) addUnlisted(headers, name, value);
+    else headers[name] = value;
   }
   return headers;
 }

@@ -1,4 +1,5 @@
 // Encodes a job's data, headers and options.
+import { randomUUID } from "node:crypto";
 import { inspect, types } from "node:util";
 import { refuseUnknown } from "./errors.js";
 import { jsonOf } from "./json.js";
@@ -83,7 +84,10 @@ export function contentOf(message: Message, { traceparent, encode }: Defaults): 
   checkUnicode("key", message.key);
   checkUnicode("id", message.id);
   const all: Record<string, string> = { "content-type": contentType, ...(traceparent && { traceparent }) };
-  for (const [name, text] of Object.entries(message.headers ?? {})) {
+  const given = message.headers ?? {};
+  if (Symbol.iterator in Object(given)) throw new TypeError("headers must be a plain object; convert a Map or Headers with Object.fromEntries");
+  for (const [name, text] of Object.entries(given)) {
+    if (text === undefined) continue;
     checkUnicode("the name of a header", name);
     checkUnicode(`the ${name} header`, text);
     all[name.replace(/^content-type$/i, "content-type")] = text;
@@ -99,6 +103,8 @@ export function encodeMessage(message: Message, defaults: Defaults): Encoded {
   const { data, key, id, delay, priority, ttl, headers, encode, ...rest } = message;
   refuseUnknown(rest);
   const [value, all] = contentOf({ data, key, id, headers, encode }, defaults);
+  // A CloudEvent must have an id, which headers that are passed on lack.
+  if (all.ce_specversion) all.ce_id ??= id || randomUUID();
   const json = JSON.stringify({
     key,
     id,

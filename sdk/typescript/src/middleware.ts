@@ -22,8 +22,12 @@ async function call<A>(step: (argument: A) => unknown, argument: A): Promise<unk
   }
 }
 
-/** Guards against two slips that would acknowledge unfinished jobs: a missing `await`, and a missing `return`. */
+/**
+ * Guards against slips that would acknowledge unfinished jobs: a missing `await`, a missing `return`, and a `next`
+ * that is called from a callback or, as in Express, with an error.
+ */
 async function runLayer<A>(layer: Layer<A>, argument: A, inner: (argument: A) => Promise<unknown>): Promise<unknown> {
+  let called = false;
   let running: Promise<unknown> | undefined;
   let innerResult: unknown;
   const runInner = async () => {
@@ -34,14 +38,20 @@ async function runLayer<A>(layer: Layer<A>, argument: A, inner: (argument: A) =>
       running = undefined;
     }
   };
-  const next = () => {
+  const next = (given?: unknown) => {
+    if (isError(given)) throw given;
+    called = true;
     running = runInner();
     running.catch(() => {}); // the middleware may throw without waiting for it
     return running;
   };
   const step = async () => {
     const result = await layer(argument, next);
-    return isError(result) ? result : (running ?? result ?? innerResult);
+    if (isError(result)) return result;
+    if (called) return running ?? result ?? innerResult;
+    if (result === true) return undefined;
+    if (result instanceof Map) return result;
+    throw new TypeError("a middleware returned without calling next(); to skip the handler, return true");
   };
   return call(step, argument);
 }

@@ -60,7 +60,7 @@ test("a decode function fails the attempt, unless it chooses a verdict", limit, 
 });
 
 test("the headers of a single job are found by name, but are not passed on", limit, async (t) => {
-  const job = await delivered(t, { headers: headers({ ce_id: "parent", "fanfold.id": "parent", tenant: "7" }) });
+  const job = await delivered(t, { headers: headers({ ce_id: "parent", "fanfold.id": "parent", "Content-Type": "text/csv", tenant: "7" }) });
   assert.deepEqual({ ...job.headers }, { tenant: "7" });
   assert.equal(job.headers.ce_id, "parent");
 
@@ -118,6 +118,14 @@ test("a forgotten await or return in a middleware acknowledges no failed job", l
   }
   const middleware = [async (_, next) => void (await next())];
   assert.deepEqual(await verdicts(t, taken({}, {}), rejectSecond, { middleware }, "subscribeBatch"), { a: "ack", b: "reject no" });
+});
+
+test("only true acknowledges a job whose handler has not run", limit, async (t) => {
+  const outcome = (layer) => verdict(t, fail(new Error("it ran")), { middleware: [layer] });
+  assert.match(await outcome((_, next) => next), /^nack .* to skip the handler, return true/);
+  assert.match(await outcome(() => {}), /^nack .* to skip the handler, return true/);
+  assert.equal(await outcome((_, next) => void next(new Reject("as in Express"))), "reject as in Express");
+  assert.equal(await outcome(() => true), "ack");
 });
 
 test("middleware must be an array of functions", limit, async (t) => {

@@ -13,6 +13,7 @@ from typing import Any
 
 from ._background import Mailbox, spawn
 from ._clock import monotonic
+from ._flask import scope_for_jobs
 from ._job import Job, choice_of, verdict_after_stop, verdict_of
 from ._leases import ACK, Lease, Verdict
 from ._log import log
@@ -187,6 +188,7 @@ class Handlers:
         self._owns_loop = loop is None
         self._loop_lock = threading.Lock()
         self._context = context
+        self._scope = scope_for_jobs()
         self._ended = ended
         self._to_loop = Mailbox(loop, self._start_task) if loop and is_async(handler) else None
         self._to_threads: queue.SimpleQueue[Call | None] = queue.SimpleQueue()  # gevent may patch it after the import
@@ -229,7 +231,8 @@ class Handlers:
         try:
             if call.begin(self._decode):
                 argument = self._argument_of(call)
-                result = run_plain(self._middleware, argument, partial(self._invoke_plain, call, argument))
+                with self._scope():
+                    result = run_plain(self._middleware, argument, partial(self._invoke_plain, call, argument))
                 call.end(result, self._batches)
         except BaseException as error:
             call.end(error, self._batches)
@@ -248,8 +251,10 @@ class Handlers:
         try:
             if call.begin(self._decode):
                 argument = self._argument_of(call)
-                work = run_async(self._middleware, argument, lambda: _result_of(self._handler(argument)))
-                call.end(await _cancellable(call, work), self._batches)
+                with self._scope():
+                    work = run_async(self._middleware, argument, lambda: _result_of(self._handler(argument)))
+                    result = await _cancellable(call, work)
+                call.end(result, self._batches)
         except BaseException as error:
             call.end(error, self._batches)
             if isinstance(error, KeyboardInterrupt):

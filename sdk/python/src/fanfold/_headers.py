@@ -21,8 +21,10 @@ SINGLE_JOB_NAMES = {
 }
 ID_HEADERS = ("fanfold.id", "ce_id", "aws.message.id", "amqp.message-id")
 
-# Publishing chooses one of these from the data, so a new job must not inherit them.
-AUTOMATIC_TYPES = ("application/json", "text/plain", "application/octet-stream")
+
+def _is_unlisted(name: str) -> bool:
+    """The content type describes this job's value. Publishing chooses that of a new job from its data."""
+    return name in SINGLE_JOB_NAMES or name.startswith(SINGLE_JOB_PREFIXES) or name.lower() == "content-type"
 
 
 class Headers(dict[str, str]):
@@ -31,9 +33,9 @@ class Headers(dict[str, str]):
     def __init__(self, received: Mapping[str, str]) -> None:
         self._unlisted: dict[str, str] = {}
         for name, value in received.items():
-            if name in SINGLE_JOB_NAMES or name.startswith(SINGLE_JOB_PREFIXES):
+            if _is_unlisted(name):
                 self._unlisted[name] = value
-            elif name.lower() != "content-type" or value not in AUTOMATIC_TYPES:
+            else:
                 self[name] = value
 
     def __missing__(self, name: str) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, fields, is_dataclass
 from datetime import date, time
 from decimal import Decimal
-from uuid import UUID
+from uuid import UUID, uuid4
 
 from ._options import Encode, PublishOptions, check_options
 from ._wire import Duration, Json, duration, not_negative
@@ -51,6 +51,8 @@ def message_of(data: object, options: PublishOptions) -> Message:
 
 def _json_value_of(value: object) -> object:
     """Converts the types that the json module does not know."""
+    if isinstance(value, Message):
+        raise TypeError("it contains a Message, which is only for publish_batch")
     if is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in fields(value)}
     if isinstance(value, date | time):
@@ -124,6 +126,8 @@ def encode_message(message: Message, traceparent: str | None, encode: Encode | N
     if not isinstance(message, Message):
         raise TypeError(f"a batch has a {type(message).__name__}; wrap each job in Message(...)")
     body, headers = content_of(message, traceparent, encode)
+    if "ce_specversion" in headers:  # a CloudEvent must have an id, which headers that are passed on lack
+        headers.setdefault("ce_id", message.id or str(uuid4()))
     body.update(
         key=message.key,
         id=message.id,

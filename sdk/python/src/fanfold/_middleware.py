@@ -5,7 +5,7 @@ acknowledge the jobs that a batch handler has reported as failed.
 """
 
 import inspect
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from typing import Any
 
 from ._options import Middleware
@@ -35,37 +35,58 @@ def _raised(result: object) -> object:
     return result
 
 
+def _result_of(layer: Middleware, returned: object, inner_results: list[object]) -> object:
+    """Returns what counts for the job. `inner_results` has those of the calls of `call_next` that have ended.
+
+    A middleware that has not waited for `call_next` must return True, or a batch's failures. Anything else is
+    probably a slip, such as `return call_next`, which would acknowledge a job that has not run.
+    """
+    if inner_results:
+        return inner_results[-1] if returned is None else returned
+    if returned is True:
+        return None
+    if isinstance(returned, Mapping):
+        return returned
+    name = getattr(layer, "__name__", repr(layer))
+    raise TypeError(f"the middleware {name} returned before call_next() had run; to skip the handler, return True")
+
+
 def run_plain(layers: Sequence[Middleware], argument: object, handle: Callable[[], object]) -> object:
     if not layers:
         return _raised(handle())
-    inner_result = None
+    inner_results: list[object] = []
 
     def call_next() -> object:
-        nonlocal inner_result
-        inner_result = run_plain(layers[1:], argument, handle)
-        return inner_result
+        result = None
+        try:
+            result = run_plain(layers[1:], argument, handle)
+            return result
+        finally:
+            inner_results.append(result)
 
-    result = _raised(layers[0](argument, call_next))
-    return inner_result if result is None else result
+    return _result_of(layers[0], _raised(layers[0](argument, call_next)), inner_results)
 
 
 async def run_async(layers: Sequence[Middleware], argument: object, handle: Callable[[], Awaitable[object]]) -> object:
     if not layers:
         return _raised(await handle())
-    inner_result = None
+    inner_results: list[object] = []
     inner_call: Coroutine[Any, Any, object] | None = None
 
     async def run_inner() -> object:
-        nonlocal inner_result
-        inner_result = await run_async(layers[1:], argument, handle)
-        return inner_result
+        result = None
+        try:
+            result = await run_async(layers[1:], argument, handle)
+            return result
+        finally:
+            inner_results.append(result)
 
     def call_next() -> Awaitable[object]:
         nonlocal inner_call
         inner_call = run_inner()
         return inner_call
 
-    result = _raised(await layers[0](argument, call_next))
+    returned = _raised(await layers[0](argument, call_next))
     if inner_call and inspect.getcoroutinestate(inner_call) == inspect.CORO_CREATED:
-        return await inner_call  # a forgotten await must not acknowledge a job that has not run
-    return inner_result if result is None else result
+        return await inner_call  # the middleware has forgotten to await it
+    return _result_of(layers[0], returned, inner_results)

@@ -136,13 +136,16 @@ func TestIdempotentSeesEveryID(t *testing.T) {
 	for range 2 {
 		send("equal bodies in SQS", "fanfold.id", fmt.Sprintf("%x", sha256.Sum256([]byte("equal bodies in SQS"))))
 	}
+	for range 2 {
+		send("equal deduplication ids in SQS", "fanfold.id", "2", "aws.sender", "")
+	}
 	seen := newTally()
 	stop := work(t, func(ctx context.Context) error {
 		return c.Subscribe(ctx, "payments", client.Idempotent(store, seen.handler), client.Options{})
 	})
 	b.AwaitSuccess("payments", "payments")
 	stop()
-	if want := map[string]int{"one payment": 1, "equal bodies in SQS": 2}; !maps.Equal(seen.count, want) {
+	if want := map[string]int{"one payment": 1, "equal bodies in SQS": 2, "equal deduplication ids in SQS": 2}; !maps.Equal(seen.count, want) {
 		t.Errorf("handled were %v, want %v", seen.count, want)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -26,8 +25,8 @@ type Store interface {
 // an event. Messages without an ID are told apart by their place in the topic. Groups do not disturb
 // each other. A handler that fails runs again, and so does one that has called Nack or Reject.
 //
-// The ID may come from any library or protocol. The content hash that an SQS or SNS FIFO queue uses in place of a
-// deduplication id does not count as an ID, because equal messages are only duplicates there for five minutes.
+// The ID may come from any library or protocol. Only the deduplication id of an SQS or SNS FIFO message does not
+// count, because other messages may have it too: after five minutes, or in another message group.
 func Idempotent(store Store, handler Handler) Handler {
 	_, inMemory := store.(*MemoryStore)
 	return func(ctx context.Context, m *Message) error {
@@ -82,20 +81,19 @@ func (m *Message) givenBack() bool {
 // lastingID returns the id that tells a message from all others of its topic, or "".
 func (m *Message) lastingID() string {
 	id := m.Envelope().ID
-	if id == m.Header(queuewire.HeaderID) && m.hasContentHash(id) {
+	if id == m.Header(queuewire.HeaderID) && m.isFromSQS(id) {
 		return ""
 	}
 	return id
 }
 
-// hasContentHash reports whether an id may be the SHA-256 that the SQS or SNS gateway gives a message. The gateways
-// leave no certain mark on the message of an anonymous sender, but the libraries always send a content type.
-func (m *Message) hasContentHash(id string) bool {
-	if len(id) != 2*sha256.Size || strings.Trim(id, "0123456789abcdef") != "" {
-		return false
+// isFromSQS reports whether the SQS or SNS gateway has published a message with that id. Fanfold 0.5 left no mark
+// on the message of an anonymous sender, so there only a content hash gives it away.
+func (m *Message) isFromSQS(id string) bool {
+	if slices.ContainsFunc(m.Headers, func(h Header) bool { return h.Key == queuewire.HeaderSQSSender }) {
+		return true
 	}
-	fromAWS := func(h Header) bool { return strings.HasPrefix(h.Key, "aws.") }
-	return m.contentType() == nil || slices.ContainsFunc(m.Headers, fromAWS)
+	return len(id) == 2*sha256.Size && m.contentType() == nil && id == fmt.Sprintf("%x", sha256.Sum256(m.Value))
 }
 
 // markFor returns what a store notes for a message with that id: its group, and a hash, so that the mark fits into

@@ -16,7 +16,7 @@ import (
 // The headers of a record that have system attributes.
 const (
 	headerID     = queuewire.HeaderSQSID
-	headerSender = "aws.sender"
+	headerSender = queuewire.HeaderSQSSender
 	headerTrace  = "aws.trace"
 )
 
@@ -109,6 +109,9 @@ func (q *Queue) Record(sender queueapi.Caller, m *Message) (queueapi.Message, er
 		r.Headers = append(r.Headers, newIDHeader())
 	}
 	r.Headers = appendSender(r.Headers, sender)
+	if r.ID != nil && sender.Principal == principal.Anonymous {
+		r.Headers = append(r.Headers, queueapi.Header{Key: keySender, Value: []byte{}})
+	}
 	if m.TraceHeader != "" {
 		r.Headers = append(r.Headers, queueapi.Header{Key: keyTrace, Value: []byte(m.TraceHeader)})
 	}

@@ -11,7 +11,7 @@ var SingleJobHeaders = []string{
 	DeadPrefix,
 	HeaderEventID,
 	HeaderSQSID,
-	"aws.sender",
+	HeaderSQSSender,
 	"aws.sns.",
 	HeaderAMQPID,
 	HeaderAMQPDied,

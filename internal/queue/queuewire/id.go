@@ -29,6 +29,10 @@ const (
 	HeaderAMQPID   = "amqp.message-id"
 )
 
+// HeaderSQSSender has the user who sent a message through SQS or SNS. For an anonymous sender it is missing, except
+// that a message with a deduplication id has an empty one, so that workers can tell that id from a job's own.
+const HeaderSQSSender = "aws.sender"
+
 // DerivedID returns the bits of SQS's MessageId for a record that has none in its headers. A duplicate must get the id of
 // the first message, of which it learns only the place. A restored log has other records in the same
 // places, so the id also depends on the deduplication id, or without one on the timestamp.

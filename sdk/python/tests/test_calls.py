@@ -40,6 +40,9 @@ class EncodingTest(FakeNodes):
     def test_a_message_is_not_data(self):
         self.assertRaisesRegex(TypeError, "only for publish_batch", self.sent, [Message(1)])
 
+    def test_an_option_of_the_wrong_type_is_named(self):
+        self.assertRaisesRegex(TypeError, "^id must be a str, not UUID", self.sent, 1, id=UUID(int=1))
+
     def test_a_cloud_event_gets_an_id(self):
         message = json.loads(encode_message(Message(1, id="7", headers={"ce_specversion": "1.0"}), None, None).json)
         self.assertIn({"key": "ce_id", "value": "7"}, message["headers"])

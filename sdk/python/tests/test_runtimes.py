@@ -2,8 +2,12 @@
 
 import os
 import unittest
+from contextvars import ContextVar
+from traceback import TracebackException
 
 from fakes import OK, FakeNodes, endless, jobs, problem
+
+from fanfold import Fanfold, FanfoldError
 
 # The fork of uWSGI, which runs none of Python's hooks. The pause lets the library's thread become idle.
 FORK_IN_C = """
@@ -48,6 +52,58 @@ class Runtimes(FakeNodes):
     def test_gevent_patches_after_the_first_call(self):
         program = HANDLER + 'queue.publish("q", 1)' + WORK_UNDER_GEVENT
         self.assertEqual(self.run_program(program, endless), "q:0:0\n")
+
+    def test_under_gevent_the_program_keeps_its_running_loop(self):
+        program = """
+from gevent import monkey
+monkey.patch_all()
+import asyncio
+logging.disable()
+queue.publish("q", 1)
+print(asyncio._get_running_loop())
+handled = threading.Event()
+async def handle_async(job):
+    await asyncio.sleep(0.01)
+    handle(job)
+queue.subscribe("q", handle_async, stop=handled)
+print(asyncio._get_running_loop())
+"""
+        self.assertEqual(self.run_program(HANDLER + program, endless), "None\nNone\n")
+
+    @unittest.skipUnless(hasattr(os, "fork"), "this system cannot fork")
+    def test_under_gevent_a_forked_child_does_not_repeat_the_publishes_of_its_parent(self):
+        program = """
+from gevent import monkey
+monkey.patch_all()
+import gevent
+queue.publish("q", 1)
+publisher = gevent.spawn(queue.publish, "q", 2)
+gevent.sleep(0)  # the publish has reached the library's loop, which has not sent it yet
+if not os.fork():
+    gevent.sleep(1)
+    os._exit(0)
+publisher.get()
+os.wait()
+"""
+        self.assertEqual(self.run_program(program, lambda _: OK), "")
+        self.assertEqual([call["messages"][0]["value"] for call in self.calls], ["1", "2"])
+
+    def test_plain_handlers_do_not_share_the_context_variables_of_the_caller(self):
+        session = ContextVar("session", default=None)
+        session.set(object())
+        seen = []
+        self.work(jobs(90_000, "a"), lambda _: seen.append(session.get()), lambda _: OK)
+        self.assertEqual(seen, [None])
+
+    def test_an_error_has_no_frames_with_the_credentials(self):
+        self.fake(lambda _: problem(401, "unauthenticated"))
+        with Fanfold(self.urls, user="shop", password="secret") as queue:
+            try:
+                queue.publish("q", 1)
+            except FanfoldError as error:  # assertRaises would clear the frames
+                report = "".join(TracebackException.from_exception(error, capture_locals=True).format())
+        self.assertIn("unauthenticated", report)
+        self.assertNotIn("Authorization", report)
 
     def test_timers_ignore_a_frozen_clock(self):
         """The first publish is repeated after a pause, and the worker's timers are set while the clock is frozen."""

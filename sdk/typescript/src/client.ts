@@ -166,12 +166,12 @@ export class Fanfold {
 
   /** Stops a schedule until it is resumed. The ticks in between get no jobs. */
   async pauseSchedule(name: string): Promise<Schedule> {
-    return scheduleOf(await this.#transport.call("POST", schedulePath(name, "/pause")));
+    return scheduleOf(await this.#transport.call("POST", schedulePath(name, "/pause"), undefined, { repeatable: false }));
   }
 
   /** Resumes a paused schedule. */
   async resumeSchedule(name: string): Promise<Schedule> {
-    return scheduleOf(await this.#transport.call("POST", schedulePath(name, "/resume")));
+    return scheduleOf(await this.#transport.call("POST", schedulePath(name, "/resume"), undefined, { repeatable: false }));
   }
 
   /** Publishes one extra job now, even during a pause. The result's `lastJob` is its name. */

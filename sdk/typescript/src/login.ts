@@ -29,7 +29,9 @@ async function call(source: () => string | Promise<string>, what: string): Promi
 }
 
 async function readPassword(path: string): Promise<string> {
-  return (await readFile(path, "utf8")).replace(/\r?\n$/, "");
+  const password = (await readFile(path, "utf8")).replace(/^\uFEFF|\r?\n$/g, "");
+  if (!password) throw new Error(`${path} is empty`);
+  return password;
 }
 
 /** Provides the credentials of a client, and decides what their refusal means. */

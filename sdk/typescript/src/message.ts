@@ -52,6 +52,11 @@ function checkUnicode(what: string, text: unknown): void {
   if (index >= 0) throw new TypeError(`${what} is not valid Unicode: it has a lone surrogate at index ${index}`);
 }
 
+function checkText(what: string, text: unknown): void {
+  if (typeof (text ?? "") !== "string") throw new TypeError(`${what} must be a string, not ${inspect(text)}; convert it with String()`);
+  checkUnicode(what, text);
+}
+
 export function checkEncode(encode: Encode | undefined): Encode | undefined {
   if (typeof encode === "function" || encode === undefined || encode === "json") return encode;
   throw new TypeError(`encode is ${inspect(encode)}; it must be "json" or a function`);
@@ -81,15 +86,15 @@ function valueOf(data: unknown, encode?: Encode): [contentType: string, Value] {
 /** Returns a job's value, and all its headers. */
 export function contentOf(message: Message, { traceparent, encode }: Defaults): [Value, Record<string, string>] {
   const [contentType, value] = valueOf(message.data, message.encode ?? encode);
-  checkUnicode("key", message.key);
-  checkUnicode("id", message.id);
+  checkText("key", message.key);
+  checkText("id", message.id);
   const all: Record<string, string> = { "content-type": contentType, ...(traceparent && { traceparent }) };
   const given = message.headers ?? {};
   if (Symbol.iterator in Object(given)) throw new TypeError("headers must be a plain object; convert a Map or Headers with Object.fromEntries");
   for (const [name, text] of Object.entries(given)) {
     if (text === undefined) continue;
     checkUnicode("the name of a header", name);
-    checkUnicode(`the ${name} header`, text);
+    checkText(`the ${name} header`, text);
     all[name.replace(/^content-type$/i, "content-type")] = text;
   }
   return [value, all];

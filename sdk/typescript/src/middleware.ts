@@ -22,33 +22,46 @@ async function call<A>(step: (argument: A) => unknown, argument: A): Promise<unk
   }
 }
 
+/** Notes whether anyone awaits it. `await` calls `then` only on a promise of another class. */
+class WatchedPromise extends Promise<unknown> {
+  static override readonly [Symbol.species] = Promise;
+  watched = false;
+
+  // oxlint-disable-next-line unicorn/no-thenable
+  override then<A, B>(...handlers: Parameters<Promise<unknown>["then"]>): Promise<A | B> {
+    this.watched = true;
+    return super.then(...handlers) as Promise<A | B>;
+  }
+}
+
 /**
  * Guards against slips that would acknowledge unfinished jobs: a missing `await`, a missing `return`, and a `next`
  * that is called from a callback or, as in Express, with an error.
  */
 async function runLayer<A>(layer: Layer<A>, argument: A, inner: (argument: A) => Promise<unknown>): Promise<unknown> {
-  let called = false;
-  let running: Promise<unknown> | undefined;
+  let pending = false;
+  let running: WatchedPromise | undefined;
   let innerResult: unknown;
   const runInner = async () => {
+    pending = true;
     try {
       innerResult = await inner(argument);
       return innerResult;
     } finally {
-      running = undefined;
+      pending = false;
     }
   };
   const next = (given?: unknown) => {
     if (isError(given)) throw given;
-    called = true;
-    running = runInner();
+    running = new WatchedPromise((resolve) => resolve(runInner()));
     running.catch(() => {}); // the middleware may throw without waiting for it
+    running.watched = false;
     return running;
   };
   const step = async () => {
     const result = await layer(argument, next);
     if (isError(result)) return result;
-    if (called) return running ?? result ?? innerResult;
+    if (running) return pending || !running.watched ? running : (result ?? innerResult);
     if (result === true) return undefined;
     if (result instanceof Map) return result;
     throw new TypeError("a middleware returned without calling next(); to skip the handler, return true");

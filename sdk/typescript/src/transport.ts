@@ -40,6 +40,8 @@ export const LAST_RESPONSE_MS = 250;
 const CALL_LATE_MS = 2000;
 /** A large request gets more time, at this rate. */
 const UPLOAD_BYTES_PER_MS = 250;
+/** The limit of that time, so that a large request can still fail over within the default timeout. */
+const MAX_UPLOAD_MS = 10_000;
 const PROBE_WITHIN_MS = 1000;
 /** Shorter than the idle time of brokers and usual proxies, which would close a connection under a publish. */
 const IDLE_MS = 30_000;
@@ -197,7 +199,7 @@ export class Transport {
     const node = this.#current;
     const { body = "", waitMs = 0, timeoutMs, repeatable = true } = options;
     const times = this.#timesOf(method === "POST" ? path.split("?")[0]!.split("/").pop()! : method);
-    const extraMs = waitMs + Buffer.byteLength(body) / UPLOAD_BYTES_PER_MS;
+    const extraMs = waitMs + Math.min(Buffer.byteLength(body) / UPLOAD_BYTES_PER_MS, MAX_UPLOAD_MS);
     const request: Request<T> = new Request(node.url.origin, options.lateAfterMs ?? times.lateAfterMs(), extraMs, () => this.#onLate(node, request));
     const timer = timeoutMs === undefined ? undefined : setPatientTimeout(() => request.cancel(), timeoutMs);
     const startedAt = performance.now();

@@ -29,9 +29,11 @@ test("data that JSON would empty or mangle is refused, with its place", () => {
   assert.throws(() => sent({ count: 1n }), /BigInt.*encode option/);
 });
 
+const headersOf = (headers) => JSON.parse(encodeMessage({ data: 1, id: "7", headers }, {}).json).headers.slice(1);
+
 test("headers are a plain object, and a CloudEvent gets an id", () => {
-  const headersOf = (headers) => JSON.parse(encodeMessage({ data: 1, id: "7", headers }, {}).json).headers.slice(1);
   for (const headers of [new Map([["a", "1"]]), new Headers({ a: "1" })]) assert.throws(() => headersOf(headers), /plain object/);
+  assert.throws(() => headersOf({ a: 1 }), /the a header must be a string/);
   assert.deepEqual(headersOf({ a: undefined, ce_specversion: "1.0" }), [{ key: "ce_specversion", value: "1.0" }, { key: "ce_id", value: "7" }]);
 });
 

@@ -111,7 +111,7 @@ test("middleware sees a cloned or returned verdict as a thrown instance", limit,
 });
 
 test("a forgotten await or return in a middleware acknowledges no failed job", limit, async (t) => {
-  for (const forgetful of [(_, next) => void next(), async (_, next) => void next()]) {
+  for (const forgetful of [(_, next) => void next(), async (_, next) => void next(), (_, next) => sleep(50, void next())]) {
     for (const handler of [() => sleep(10).then(fail(new Reject("no"))), () => assert.fail(new Reject("no"))]) {
       assert.equal(await verdict(t, handler, { middleware: [forgetful] }), "reject no");
     }

@@ -13,18 +13,14 @@ from typing import Any, Generic
 
 from ._clock import monotonic
 from ._log import Relay
-from ._threads import in_thread, new_selector, start_thread
+from ._threads import Loop, in_thread, start_thread
 from ._wire import FanfoldError, T
 
 OVERTIME = 1.0  # how long a caller waits beyond its timeout for the library's thread to report the failure
 
 
-class _Loop(asyncio.SelectorEventLoop):
+class _Loop(Loop):
     """After a fork it counts as closed, so that aiohttp's destructors leave the parent's connections alone."""
-
-    def __init__(self) -> None:
-        self._pid = os.getpid()
-        super().__init__(new_selector())
 
     def is_closed(self) -> bool:
         return self._pid != os.getpid() or super().is_closed()

@@ -1,8 +1,7 @@
 """Gives each job a Flask application context of its own.
 
-Handlers inherit the context variables of the caller of `subscribe`, and a Flask command has an application context
-among them. Extensions key their state by that object, so concurrent jobs would share one database session, and
-commit or roll back each other's work without any error.
+A worker that is started from a Flask command expects an application context in its handlers. Extensions key their
+state by that object, so jobs must not share one: they would commit or roll back each other's database session.
 """
 
 import sys

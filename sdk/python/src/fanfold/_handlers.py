@@ -19,7 +19,7 @@ from ._leases import ACK, Lease, Verdict
 from ._log import log
 from ._middleware import check_middleware, is_async, run_async, run_plain
 from ._options import Decode, Middleware
-from ._threads import new_selector, start_thread
+from ._threads import Loop, start_thread
 from ._traces import MAX_CAUSES
 from ._wire import leaves_of, text_of
 
@@ -217,7 +217,7 @@ class Handlers:
         """All calls need the same loop, because locks and connections are bound to one."""
         with self._loop_lock:
             if not self._loop:
-                loop = asyncio.SelectorEventLoop(new_selector())
+                loop = Loop()
                 start_thread("fanfold-handler", lambda: _run_and_close(loop))
                 self._loop = loop
             return self._loop

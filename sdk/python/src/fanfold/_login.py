@@ -28,7 +28,10 @@ async def _call(function: Callable[[], str], what: str) -> str | FanfoldError:
 
 
 def _read_password(path: str | os.PathLike[str]) -> str:
-    return re.sub(r"\r?\n\Z", "", Path(path).read_bytes().decode())
+    password = re.sub(r"\r?\n\Z", "", Path(path).read_bytes().decode("utf-8-sig"))
+    if not password:
+        raise ValueError(f"{os.fspath(path)} is empty")
+    return password
 
 
 class Login:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, fields, is_dataclass
 from datetime import date, time
 from decimal import Decimal
+from enum import Enum
 from uuid import UUID, uuid4
 
 from ._options import Encode, PublishOptions, check_options
@@ -55,6 +56,8 @@ def _json_value_of(value: object) -> object:
         raise TypeError("it contains a Message, which is only for publish_batch")
     if is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in fields(value)}
+    if isinstance(value, Enum):
+        return value.value
     if isinstance(value, date | time):
         return value.isoformat()
     if isinstance(value, UUID | Decimal):  # most readers of JSON would round a decimal that is written as a number
@@ -84,6 +87,12 @@ def _check_unicode(what: str, text: object) -> None:
             raise ValueError(f"{what} is not valid Unicode: it has a lone surrogate at index {error.start}") from None
 
 
+def _check_text(what: str, text: object) -> None:
+    if text is not None and not isinstance(text, str):
+        raise TypeError(f"{what} must be a str, not {type(text).__name__}; convert it with str()")
+    _check_unicode(what, text)
+
+
 def check_encode(encode: Encode | None) -> Encode | None:
     if callable(encode) or encode in (None, "json"):
         return encode
@@ -108,12 +117,12 @@ def _value_of(data: object, encode: Encode | None) -> tuple[str, Json]:
 def content_of(message: Message, traceparent: str | None, encode: Encode | None) -> tuple[Json, dict[str, str]]:
     """Returns a job's value, and all its headers. `encode` applies unless the message has that option."""
     content_type, value = _value_of(message.data, message.encode or encode)
-    _check_unicode("key", message.key)
-    _check_unicode("id", message.id)
+    _check_text("key", message.key)
+    _check_text("id", message.id)
     headers = {"content-type": content_type, "traceparent": traceparent}
     for name, text in (message.headers or {}).items():
-        _check_unicode("the name of a header", name)
-        _check_unicode(f"the {name} header", text)
+        _check_text("the name of a header", name)
+        _check_text(f"the {name} header", text)
         headers[name.lower() if name.lower() in ("content-type", "traceparent") else name] = text
     return value, {name: text for name, text in headers.items() if text is not None}
 

@@ -44,6 +44,9 @@ def encode_schedule(topic: str, data: object, options: ScheduleOptions, encode: 
     message = Message(data, key=options.get("key"), headers=options.get("headers"), encode=options.get("encode"))
     value, headers = content_of(message, None, encode)
     body = {name: options.get(name) for name in ("cron", "zone", "missed", "max_missed", "overlap")}
+    for name in ("cron", "zone", "missed", "overlap"):
+        if not isinstance(body[name], str | None):
+            raise TypeError(f"{name} is {body[name]!r}; it must be a str")
     body.update(
         topic=topic,
         every=duration("every", options.get("every")),

@@ -77,8 +77,8 @@ class Session:
         return job_info_of(shown)
 
     async def schedule(self, method: str, name: str, action: str = "", body: str = "") -> Schedule:
-        # A second run would publish a second job, and a second deletion would report that there is no such schedule.
-        repeatable = method != "DELETE" and action != "/run"
+        # A second run would publish a second job, and a late copy of a pause could undo a later resume.
+        repeatable = method in ("GET", "PUT")
         shown = await self.transport.call(method, schedule_path(name, action), body, repeatable=repeatable)
         if method == "PUT" and shown.get("warning"):
             log.warning("schedule %s: %s", name, shown["warning"])

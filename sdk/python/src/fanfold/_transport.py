@@ -1,6 +1,7 @@
 """Sends requests to one node, and moves to another one when a request fails or is late."""
 
 import asyncio
+import inspect
 import io
 import json
 import os
@@ -25,6 +26,7 @@ from ._wire import FanfoldError, Json, error_of, text_of
 LAST_RESPONSE = 0.25  # how long a call waits beyond its timeout for a request that is already open
 CALL_LATE = 2.0  # calls such as declare vary too much in their work for the usual threshold
 UPLOAD_RATE = 250_000  # bytes per second; a large request gets this much more time
+MAX_UPLOAD = 10.0  # but no more than this, so that it can still fail over within the default timeout
 LARGE_BODY = 1 << 20  # aiohttp warns about a larger body unless it is a stream
 PROBE_WITHIN = 1.0
 REPEAT_WARNING = 10.0
@@ -68,6 +70,8 @@ class Config:
             raise ValueError("give both user and password, or user and password_file")
         if not (self.password is None or isinstance(self.password, str) or callable(self.password)):
             raise TypeError("password must be a str or a function")
+        if inspect.iscoroutinefunction(self.password):
+            raise TypeError("password must be a plain function, not an async one; it runs in a thread of its own")
         if self.user is not None and self.token is not None:
             raise ValueError("give a password or a token, not both")
 
@@ -110,9 +114,20 @@ def _parse(url: str, status: int, text: bytes) -> Json:
 
 def _was_not_written(cause: BaseException | None) -> bool:
     """aiohttp reports a request as sent before it writes, and only then finds that the server has closed."""
-    return cause is not None and (
-        "Cannot write to closing transport" in str(cause) or _was_not_written(cause.__cause__)
-    )
+    if cause is None:
+        return False
+    closed = isinstance(cause, BrokenPipeError) or "Cannot write to closing transport" in str(cause)
+    return closed or _was_not_written(cause.__cause__)
+
+
+def _drop_tracebacks(error: BaseException) -> None:
+    """Their frames have the credentials as local variables, which error trackers such as Sentry would upload."""
+    chain = [error]
+    for link in chain:
+        link.__traceback__ = None
+        for earlier in (link.__cause__, link.__context__):
+            if earlier is not None and earlier not in chain:
+                chain.append(earlier)
 
 
 def _failure(url: str, cause: BaseException, sent: bool) -> FanfoldError:
@@ -175,7 +190,7 @@ class Transport:
         node = self._current
         data = body.encode()
         times = self._times[path.partition("?")[0].rpartition("/")[2] if method == "POST" else method]
-        extra = wait + len(data) / UPLOAD_RATE
+        extra = wait + min(len(data) / UPLOAD_RATE, MAX_UPLOAD)
         request = Request(node.url, late_after or times.late_after(), extra, partial(self._on_late, node))
         started_at = monotonic()
 
@@ -305,6 +320,7 @@ class Transport:
         error = self._judge(node, cause, request.sent)
         if node.unfit or error.code in ("unavailable", "uncertain"):
             self._leave(node)
+        _drop_tracebacks(cause)
         request.finish(error)
 
     def _judge(self, node: _Node, cause: BaseException, sent: bool) -> FanfoldError:

@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable, Sequence
-from contextvars import ContextVar, copy_context
+from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import Any
 
@@ -15,6 +15,7 @@ from ._isolation import is_isolating, isolated, participants, request_turn
 from ._job import verdict_after_stop, verdict_of
 from ._leases import NOT_STARTED, Lease, Leases, Verdict
 from ._log import log
+from ._middleware import is_async
 from ._options import Decode, Flag, Middleware
 from ._signals import signalled
 from ._takes import Takes
@@ -80,7 +81,9 @@ class Worker:
         self._useful_at = monotonic()
         self._freed = asyncio.Event()
         ended = Mailbox(_background.loop(), self._ended)
-        context = copy_context()
+        # As with any task or thread, only a task inherits context variables. Frameworks keep objects in them
+        # that threads must not share, such as a database session or a cache's socket.
+        context = copy_context() if is_async(handler) else Context()
         context.run(current_worker.set, self)
         self._handlers = Handlers(handler, batch_size is not None, decode, middleware, loop, context, ended.put)
 

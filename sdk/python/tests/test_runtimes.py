@@ -71,22 +71,24 @@ print(asyncio._get_running_loop())
         self.assertEqual(self.run_program(HANDLER + program, endless), "None\nNone\n")
 
     @unittest.skipUnless(hasattr(os, "fork"), "this system cannot fork")
-    def test_under_gevent_a_forked_child_does_not_repeat_the_publishes_of_its_parent(self):
+    def test_under_gevent_the_loop_does_not_continue_in_a_forked_child(self):
+        """The timer stands for a request of the parent, which the child must not make too."""
         program = """
 from gevent import monkey
 monkey.patch_all()
 import gevent
+from fanfold._background import loop
 queue.publish("q", 1)
-publisher = gevent.spawn(queue.publish, "q", 2)
-gevent.sleep(0)  # the publish has reached the library's loop, which has not sent it yet
-if not os.fork():
-    gevent.sleep(1)
+loop().call_soon_threadsafe(loop().call_later, 0.2, os.write, 1, b"request\\n")
+gevent.sleep(0.01)
+child = os.fork()
+gevent.sleep(1)
+if not child:
     os._exit(0)
-publisher.get()
-os.wait()
+os.waitpid(child, 0)
+queue.publish("q", 2)
 """
-        self.assertEqual(self.run_program(program, lambda _: OK), "")
-        self.assertEqual([call["messages"][0]["value"] for call in self.calls], ["1", "2"])
+        self.assertEqual(self.run_program(program, lambda _: OK), "request\n")
 
     def test_plain_handlers_do_not_share_the_context_variables_of_the_caller(self):
         session = ContextVar("session", default=None)

@@ -65,13 +65,17 @@ func isInherited(h Header) bool {
 	return known && unsafe.StringData(name) == unsafe.StringData(h.Key)
 }
 
-// withOneContentType keeps only the first content type. A message of [JSON] has a second one if a handler has
-// appended the headers of its job, and the other libraries would believe that one.
-func withOneContentType(headers []Header) []Header {
-	isType := func(h Header) bool { return strings.EqualFold(h.Key, headerContent) }
-	rest := slices.IndexFunc(headers, isType) + 1
-	if rest == 0 || !slices.ContainsFunc(headers[rest:], isType) {
-		return headers
+// withoutRepeats keeps only the first content type, and the first of each CloudEvents attribute. A message of [JSON] or
+// [Event] has them twice if a handler has appended the headers of its job, and the other libraries read the last one.
+func withoutRepeats(headers []Header) []Header {
+	for i := len(headers) - 1; i > 0; i-- {
+		name := headers[i].Key
+		if !strings.EqualFold(name, headerContent) && !strings.HasPrefix(name, "ce_") {
+			continue
+		}
+		if slices.ContainsFunc(headers[:i], func(h Header) bool { return strings.EqualFold(h.Key, name) }) {
+			headers = slices.Concat(headers[:i], headers[i+1:])
+		}
 	}
-	return slices.Concat(headers[:rest], slices.DeleteFunc(slices.Clone(headers[rest:]), isType))
+	return headers
 }

@@ -75,16 +75,16 @@ func TestHeadersThatArePassedOn(t *testing.T) {
 	}
 }
 
-func TestPassedHeadersDoNotReplaceTheContentType(t *testing.T) {
+func TestPassedHeadersDoNotReplaceThoseOfTheMessage(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
 	b.MakeQueue("jobs")
 	c := b.Client()
 	m, err := client.JSON("jobs", 1)
 	must(t, err)
-	m.Headers = append(m.Headers, headers("Content-Type", "application/gzip", "tenant", "7")...)
+	m.Headers = append(m.Headers, headers("ce_type", "own", "Content-Type", "application/gzip", "ce_type", "passed", "tenant", "7")...)
 	must(t, c.Publish(t.Context(), m))
-	if got, want := receive(t, c, "jobs", 1)[0].Headers, headers("content-type", "application/json", "tenant", "7"); !reflect.DeepEqual(got, want) {
+	if got, want := receive(t, c, "jobs", 1)[0].Headers, headers("content-type", "application/json", "ce_type", "own", "tenant", "7"); !reflect.DeepEqual(got, want) {
 		t.Errorf("the headers are %s, want %s", got, want)
 	}
 }

@@ -165,8 +165,8 @@ func (m *Message) outgoingHeaders() []Header {
 			id = rand.Text()
 		}
 	}
-	if m.in == nil && len(headers) > 1 {
-		headers = withOneContentType(headers)
+	if m.in == nil {
+		headers = withoutRepeats(headers)
 	}
 	// Queues deduplicate only by Fanfold's own headers, so an AMQP message id does not stand in for the ID of a new message.
 	newID := id != "" && (idOf(headers) != id || m.in == nil && !queuewire.HasID(headers))

@@ -80,7 +80,9 @@ func (s Schedules) Create(ctx context.Context, spec Schedule) (*ScheduleInfo, er
 		call.Rules.Overlap = queuewire.OverlapSkip
 	}
 	for _, h := range spec.Headers {
-		call.Message.Headers = append(call.Message.Headers, queuewire.JobHeader(h))
+		if !isInherited(h) {
+			call.Message.Headers = append(call.Message.Headers, queuewire.JobHeader(h))
+		}
 	}
 	return s.one(ctx, call)
 }

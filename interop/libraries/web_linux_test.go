@@ -122,15 +122,21 @@ DATABASES = {"default": {
 QUEUE_URLS = [%q]
 `
 
-// TestDjangoWorker restarts PostgreSQL under the page's worker. Without the middleware, all later jobs would be dead letters.
-func TestDjangoWorker(t *testing.T) {
+// TestDjangoWorkers restarts PostgreSQL under the page's workers. Without the middleware, all later jobs would be dead letters.
+func TestDjangoWorkers(t *testing.T) {
 	t.Parallel()
+	for _, command := range []string{"work", "work_async"} {
+		t.Run(command, func(t *testing.T) { restartDatabaseUnder(t, command) })
+	}
+}
+
+func restartDatabaseUnder(t *testing.T, workCommand string) {
 	broker := startPlainNode(t)
 	pg := pgtest.Start(t)
 	database, err := url.Parse(pg.URL("postgres"))
 	must(t, err)
 	dir := t.TempDir()
-	writeExample(t, dir, "shop/management/commands/work.py")
+	writeExample(t, dir, "shop/management/commands/"+workCommand+".py")
 	settings := fmt.Appendf(nil, djangoSettings, pgtest.Password, database.Hostname(), database.Port(), broker)
 	must(t, os.WriteFile(filepath.Join(dir, "settings.py"), settings, 0o600))
 	django := func(command string) []string {
@@ -148,7 +154,7 @@ func TestDjangoWorker(t *testing.T) {
 		}
 	}
 	send(http.MethodPut, "/v1/queues/signups", `{"partitions":1,"backoff":"10ms","max_deliveries":10}`)
-	worker := start(t, django("work"))
+	worker := start(t, django(workCommand))
 
 	const each = 20
 	signUp := func(prefix string) {

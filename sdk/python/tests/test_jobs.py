@@ -81,6 +81,10 @@ class HeadersTest(HandlerTest):
         del job.headers["ce_id"]
         self.assertNotIn("ce_id", job.headers)
 
+    def test_a_binary_header_is_not_passed_on(self):
+        job = self.delivered(headers=[{"key": "trace-bin", "value": "/wA=", "value_encoding": "base64"}])
+        self.assertEqual((dict(job.headers), "trace-bin" in job.headers), ({}, True))
+
     def test_the_content_type_is_not_passed_on(self):
         job = self.delivered(headers=headers(("Content-Type", "text/plain; charset=utf-8")))
         self.assertEqual((dict(job.headers), job.headers["Content-Type"]), ({}, "text/plain; charset=utf-8"))

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from fakes import LIMIT, OK, FakeNodes, jobs, problem
 
-from fanfold import Fanfold, FanfoldError, Message
+from fanfold import Fanfold, FanfoldError, Message, Snooze
 from fanfold._background import submit
 from fanfold._requests import FIRST_LATE, MAX_LATE, MIN_LATE, ResponseTimes
 
@@ -113,6 +113,34 @@ class LateTest(NetworkTest):
         self.fake(node).subscribe("q", handler, stop=stop)
         self.assertEqual(started, ["a"])
         self.assertEqual((self.first("nack")["receipts"], self.first("nack")["not_started"]), (["b"], True))
+
+    def test_a_job_runs_although_only_its_takes_are_slow(self):
+        stop = threading.Event()
+        locked = threading.Lock()
+        durations = []
+
+        def node(call):
+            if call["action"] == "nack":  # the worker gives back the job of the take that it has abandoned
+                locked.release()
+            if call["action"] != "take":
+                return stored(call)
+            if not locked.acquire(timeout=0.05):
+                return jobs(0)
+            if durations:
+                time.sleep(durations[0])
+            else:
+                began = time.monotonic()
+                soon(lambda: self.of("abandon"))
+                time.sleep(3)
+                durations.append(time.monotonic() - began)
+            return jobs(90_000, "a")
+
+        def handler(_):
+            stop.set()
+            raise Snooze(1)
+
+        self.pool.submit(self.fake(node).subscribe, "q", handler, stop=stop)
+        self.assertTrue(stop.wait(LIMIT))
 
     def test_a_slow_broker_gets_no_copies_once_its_speed_is_known(self):
         def slow(_):

@@ -34,11 +34,14 @@ function addUnlisted(headers: Record<string, string>, name: string, received: st
   });
 }
 
-/** The result lists only the headers that a new job may inherit. A lookup by name also finds those of this single job. */
-export function headersOf(received: Map<string, string>): Record<string, string> {
+/**
+ * The result lists only the headers that a new job may inherit. A lookup by name also finds those of this single job.
+ * @param binary The headers whose values are not UTF-8, so that their text would be wrong in a new job.
+ */
+export function headersOf(received: Map<string, string>, binary: string[]): Record<string, string> {
   const headers: Record<string, string> = {};
   for (const [name, value] of received) {
-    if (isUnlisted(name)) addUnlisted(headers, name, value);
+    if (isUnlisted(name) || binary.includes(name)) addUnlisted(headers, name, value);
     else headers[name] = value;
   }
   return headers;

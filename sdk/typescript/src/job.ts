@@ -89,13 +89,15 @@ export class Delivery<T> implements Job<T> {
 
   constructor(taken: Taken, lease: Signals, decode?: Decode<T>) {
     const received = new Map<string, string>();
+    const binary: string[] = [];
     let contentType = "";
     for (const header of taken.headers ?? []) {
       const text = header.value_encoding ? bytesOf(header).toString() : (header.value ?? "");
       received.set(header.key, text);
+      if (header.value_encoding) binary.push(header.key);
       if (header.key.toLowerCase() === "content-type") contentType = text.trim().toLowerCase();
     }
-    this.headers = headersOf(received);
+    this.headers = headersOf(received, binary);
     this.data = dataOf(taken, contentType, decode) as T;
     this.name = taken.job;
     this.deliveries = taken.deliveries;

@@ -59,8 +59,15 @@ async function runLayer<A>(layer: Layer<A>, argument: A, inner: (argument: A) =>
     return running;
   };
   const step = async () => {
-    const result = await layer(argument, next);
-    if (isError(result)) return result;
+    let result;
+    try {
+      result = await layer(argument, next);
+      if (isError(result)) throw result;
+    } catch (error) {
+      // A timeout that fails the job at once would let its next attempt run beside this one.
+      await running?.catch(() => {});
+      throw error;
+    }
     if (running) return pending || !running.watched ? running : (result ?? innerResult);
     if (result === true) return undefined;
     if (result instanceof Map) return result;

@@ -18,6 +18,8 @@ const ABANDON_AFTER_MS = 1500;
 /** After a take has stayed silent, more will probably follow. For this time, takes can then be late sooner. */
 const ALERT_FOR_MS = 10_000;
 const ALERT_MIN_LATE_MS = 100;
+/** How long a worker stays more patient after an abandoned take has responded after all. */
+const SLOW_FOR_MS = 60_000;
 /** How long a shutdown waits for an open take before it abandons the take. */
 const OPEN_TAKE_MS = POLL_MS + 1000;
 
@@ -48,6 +50,9 @@ export class Takes {
   readonly #awaited = new Set<string>();
   readonly #requests = new OpenRequests();
   #alertUntil = 0;
+  /** How long the latest abandoned take that responded has needed, and until when that counts. */
+  #slowTakeMs = 0;
+  #slowUntil = 0;
   /** See #closeAbandoned. */
   #kept: Request<TakeResponse> | undefined;
   #closed = false;
@@ -112,7 +117,8 @@ export class Takes {
 
   async #followLate(request: Request<TakeResponse>, id: string, acks: Lease[], sentAt: number): Promise<void> {
     // With a fixed delay, takes and abandons could alternate in step with a round-robin balancer.
-    const patienceMs = Math.max(ABANDON_AFTER_MS, 2 * request.lateAfterMs) * between(1, 2);
+    const slowTakeMs = performance.now() < this.#slowUntil ? this.#slowTakeMs : 0;
+    const patienceMs = Math.max(ABANDON_AFTER_MS, 2 * request.lateAfterMs, slowTakeMs) * between(1, 2);
     await within(patienceMs, request.response).catch(() => {});
     if (request.result === undefined && request.status === 0) {
       this.transport.warnSeldom(`take from ${this.topic}: a node does not respond; continuing without it`);
@@ -123,6 +129,11 @@ export class Takes {
     const response = await request.response;
     const abandoned = !this.#awaited.delete(id);
     if (this.#closed) return;
+    if (abandoned && request.status > 0 && request.status < 500) {
+      // Takes with a large job can be slow while empty ones are fast. If each were abandoned, it would never run.
+      this.#slowTakeMs = performance.now() - sentAt;
+      this.#slowUntil = performance.now() + SLOW_FOR_MS;
+    }
     if (response instanceof FanfoldError) {
       if (!abandoned) this.#failed(id, response);
       return;

@@ -59,6 +59,11 @@ test("a decode function fails the attempt, unless it chooses a verdict", limit, 
   assert.equal(await verdict(t, () => {}, { decode: fail(new Snooze(1000)) }), "snooze 1000ms");
 });
 
+test("a binary header is not passed on", limit, async (t) => {
+  const job = await delivered(t, { headers: [{ key: "trace-bin", value: "/wA=", value_encoding: "base64" }] });
+  assert.deepEqual([Object.keys(job.headers), "trace-bin" in job.headers], [[], true]);
+});
+
 test("the headers of a single job are found by name, but are not passed on", limit, async (t) => {
   const job = await delivered(t, { headers: headers({ ce_id: "parent", "fanfold.id": "parent", "Content-Type": "text/csv", tenant: "7" }) });
   assert.deepEqual({ ...job.headers }, { tenant: "7" });
@@ -118,6 +123,14 @@ test("a forgotten await or return in a middleware acknowledges no failed job", l
   }
   const middleware = [async (_, next) => void (await next())];
   assert.deepEqual(await verdicts(t, taken({}, {}), rejectSecond, { middleware }, "subscribeBatch"), { a: "ack", b: "reject no" });
+});
+
+test("a middleware that gives up fails the job only when the handler has ended", limit, async (t) => {
+  let ended = false;
+  const handler = () => sleep(100).then(() => void (ended = true));
+  const outer = (_, next) => next().catch(() => new Reject(`ended: ${ended}`));
+  const middleware = [outer, (_, next) => Promise.race([next(), Promise.reject(new Error("timeout"))])];
+  assert.equal(await verdict(t, handler, { middleware }), "reject ended: true");
 });
 
 test("only true acknowledges a job whose handler has not run", limit, async (t) => {

@@ -58,6 +58,27 @@ test("a late take starts one job, and gives back the one without a handler", lim
   assert.deepEqual([started, calls.find((call) => call.not_started).receipts], [["a"], ["b"]]);
 });
 
+test("a job runs although only its takes are slow", limit, async (t) => {
+  let locked = false;
+  let duration;
+  const { queue, calls } = await fake(t, async (call) => {
+    if (call.action === "nack") locked = false; // the worker gives back the job of the take that it has abandoned
+    if (call.action !== "take") return stored(call);
+    if (locked) return sleep(50, jobs(0));
+    locked = true;
+    const began = performance.now();
+    await (duration ? sleep(duration) : soon(() => calls.some(({ action }) => action === "abandon")).then(() => sleep(3000)));
+    duration ??= performance.now() - began;
+    return jobs(90_000, "a");
+  });
+  let ran;
+  await queue.subscribe("q", (job) => {
+    ran = job.name;
+    void queue.close();
+  });
+  assert.equal(ran, "a");
+});
+
 test("a slow broker gets no copies once its speed is known", limit, async (t) => {
   const { queue, calls } = await fake(t, () => sleep(1500, ok));
   await queue.publish("q", "first", { id: "1" });

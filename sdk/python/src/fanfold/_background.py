@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine
 from concurrent import futures
 from typing import Any, Generic
 
-from ._clock import monotonic
+from ._clock import monotonic, sleep
 from ._log import Relay
 from ._threads import Loop, in_thread, start_thread
 from ._wire import FanfoldError, T
@@ -92,7 +92,7 @@ async def until(condition: Callable[[], object], within: float = math.inf) -> No
     """Polls, so it is only for rare events."""
     deadline = monotonic() + within
     while not condition() and monotonic() < deadline:
-        await asyncio.sleep(0.01)
+        await sleep(0.01)
 
 
 class Mailbox(Generic[T]):

@@ -1,6 +1,6 @@
 """The headers of a delivered job."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any
 
 # Copies of SingleJobHeaders and IDHeaders in internal/queue/queuewire, against which interop/libraries tests them.
@@ -30,10 +30,11 @@ def _is_unlisted(name: str) -> bool:
 class Headers(dict[str, str]):
     """Lists only the headers that a new job may inherit. A lookup by name also finds those of this single job."""
 
-    def __init__(self, received: Mapping[str, str]) -> None:
+    def __init__(self, received: Mapping[str, str], binary: Container[str]) -> None:
+        """The values of the `binary` headers are not UTF-8, so their text would be wrong in a new job."""
         self._unlisted: dict[str, str] = {}
         for name, value in received.items():
-            if _is_unlisted(name):
+            if _is_unlisted(name) or name in binary:
                 self._unlisted[name] = value
             else:
                 self[name] = value

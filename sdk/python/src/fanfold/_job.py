@@ -81,7 +81,8 @@ class Job(Generic[T]):
     def __init__(self, lease: Lease, decode: Decode | None) -> None:
         taken = lease.taken
         headers = {h["key"]: bytes_of(h).decode(errors="replace") for h in taken.get("headers") or ()}
-        self.headers = Headers(headers)
+        binary = [h["key"] for h in taken.get("headers") or () if h.get("value_encoding")]
+        self.headers = Headers(headers, binary)
         self.value = bytes_of(taken)
         content_type = next((value for key, value in reversed(headers.items()) if key.lower() == "content-type"), "")
         self.data = _decode(self.value, decode or _decode_for(content_type))

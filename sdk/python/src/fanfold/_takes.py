@@ -23,6 +23,7 @@ ABANDON_AFTER = 1.5  # the shortest time for which a late take may stay silent b
 # After a take has stayed silent, more will probably follow. For ALERT_FOR seconds, takes can then be late sooner.
 ALERT_FOR = 10.0
 ALERT_MIN_LATE = 0.1
+SLOW_FOR = 60.0  # how long a worker stays more patient after an abandoned take has responded after all
 OPEN_TAKE = POLL + 1.0  # how long a shutdown waits for an open take before it abandons the take
 
 
@@ -60,6 +61,8 @@ class Takes:
         self._awaited: set[str] = set()  # the ids of the open takes that are not abandoned
         self._abandoning: set[str] = set()
         self._alert_until = 0.0
+        self._slow_take = 0.0  # how long that take has needed
+        self._slow_until = 0.0
         self._kept: Request | None = None  # see _close_abandoned
         self._closed = False
 
@@ -113,7 +116,8 @@ class Takes:
 
     async def _follow_late(self, request: Request, take_id: str, acks: list[Lease], sent_at: float) -> None:
         # With a fixed delay, takes and abandons could alternate in step with a round-robin balancer.
-        patience = max(ABANDON_AFTER, 2 * request.late_after) * random.uniform(1, 2)
+        slow_take = self._slow_take if monotonic() < self._slow_until else 0
+        patience = max(ABANDON_AFTER, 2 * request.late_after, slow_take) * random.uniform(1, 2)
         await asyncio.wait([request.result], timeout=patience)
         if not request.result.done() and not request.status:
             self._transport.warn_seldom(f"take from {self._topic}: a node does not respond; continuing without it")
@@ -125,6 +129,10 @@ class Takes:
         self._awaited.discard(take_id)
         if self._closed:
             return
+        if abandoned and 0 < request.status < 500:
+            # Takes with a large job can be slow while empty ones are fast. If each were abandoned, it would never run.
+            self._slow_take = monotonic() - sent_at
+            self._slow_until = monotonic() + SLOW_FOR
         if isinstance(response, FanfoldError):
             if not abandoned:
                 self._failed(take_id, response)

@@ -17,7 +17,7 @@ from types import SimpleNamespace
 import aiohttp
 
 from ._background import spawn
-from ._clock import monotonic
+from ._clock import monotonic, sleep
 from ._log import log
 from ._login import Login
 from ._requests import MIN_LATE, Request, ResponseTimes, race
@@ -46,7 +46,7 @@ def _pause(failures: int) -> float:
 
 
 async def backoff(failures: int) -> None:
-    await asyncio.sleep(_pause(failures))
+    await sleep(_pause(failures))
 
 
 @dataclass(frozen=True, repr=False)
@@ -238,7 +238,7 @@ class Transport:
             if not result.temporary or (result.code == "uncertain" and not repeatable):
                 raise result
             self.warn_seldom(f"{result}; trying again")
-            await asyncio.sleep(min(_pause(failures), deadline - monotonic()))
+            await sleep(min(_pause(failures), deadline - monotonic()))
             failures += 1
             if monotonic() >= deadline:
                 raise result

@@ -9,7 +9,7 @@ from typing import Any
 
 from . import _background
 from ._background import Mailbox, spawn, until
-from ._clock import monotonic
+from ._clock import monotonic, sleep
 from ._handlers import Call, Handlers
 from ._isolation import is_isolating, isolated, participants, request_turn
 from ._job import verdict_after_stop, verdict_of
@@ -177,7 +177,7 @@ class Worker:
             self._fail_if_stuck()
             self._leases.flush()
             self._leases.extend_due()
-            await asyncio.sleep(TICK)
+            await sleep(TICK)
 
     async def _take_until_stopped(self) -> None:
         idle = False

@@ -56,6 +56,9 @@ func (r *request) store(batch []queueapi.Message) ([]queueapi.Published, error) 
 		if err := r.queues.CheckRepeat(ctx, r.caller, topic, batch, *age); err != nil {
 			return nil, err
 		}
+		for i := range batch {
+			batch[i].Repeated = true
+		}
 	}
 	published, err := r.queues.Publish(ctx, r.caller, topic, batch)
 	r.unsent = err != nil

@@ -23,7 +23,21 @@ func (m *Message) checkID() error {
 	return classify(err, Invalid)
 }
 
-// findDuplicates marks the messages that are duplicates in the queue which has the topic's name. It
+// dedupGroup returns the group of the queue whose duplicates a publish reports, or "". That is the queue with the
+// topic's name. For a repeat, another one stands in, so that the caller gets the name of the record that runs there.
+func (s *Service) dedupGroup(topic string, messages []Message) string {
+	if inner(s).Deduplicates(Queue{Topic: topic, Group: topic}) {
+		return topic
+	}
+	if len(messages) > 0 && messages[0].Repeated {
+		for q := range inner(s).Image().QueuesOfTopic(topic) {
+			return q.Group
+		}
+	}
+	return ""
+}
+
+// findDuplicates marks the messages that are duplicates in the queue of p.dedupGroup. It
 // comes after the messages are committed, so that a publish that fails never wins an id.
 func (p *publishing) findDuplicates(ctx context.Context) {
 	var stored []queue.Stored
@@ -36,7 +50,7 @@ func (p *publishing) findDuplicates(ctx context.Context) {
 			results = append(results, r)
 		}
 	}
-	err := p.queues.FindFirsts(ctx, p.topic.Name, p.topic.ID, stored)
+	err := p.queues.FindFirsts(ctx, p.dedupGroup, p.topic.ID, stored)
 	for i, r := range results {
 		if first := &stored[i]; err != nil {
 			r.Err = errorf(Unavailable, "the message is stored, but it is not known whether it is a duplicate: %v; it is safe to send it again", err)

@@ -34,6 +34,7 @@ type Message struct {
 	TTL        *time.Duration // how long it may wait in a queue; nil: as the queue says
 	ID         []byte         // by which a queue finds duplicates; nil leaves it to the headers
 	Partition  *int32         // nil: the key decides, as with Kafka's producers
+	Repeated   bool           // an earlier request may have stored it, and [Service.CheckRepeat] has allowed this one
 }
 
 // Published is where a message is stored, or why it is not.
@@ -134,7 +135,8 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 	}
 	defer s.calls.Done()
 	p := publishing{queues: inner(s), copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
-	if inner(s).Deduplicates(Queue{Topic: topic, Group: topic}) {
+	p.dedupGroup = s.dedupGroup(topic, messages)
+	if p.dedupGroup != "" {
 		p.timestamps = make([]int64, len(messages))
 	}
 	byPartition := p.place(s.anyPartition(t))
@@ -184,7 +186,8 @@ type publishing struct {
 	topic      *cluster.Topic
 	messages   []Message
 	results    []Published
-	timestamps []int64 // nil unless the queue finds duplicates
+	dedupGroup string  // of the queue that reports duplicates; "": none does
+	timestamps []int64 // nil unless there is such a queue
 	// redriven is the timestamp of copies that a redrive publishes, or 0. Large ones are compressed, because the
 	// topic may have taken their originals only so.
 	redriven int64

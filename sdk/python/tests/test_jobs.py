@@ -158,7 +158,9 @@ class MiddlewareTest(HandlerTest):
         self.assertEqual(self.verdict(lambda _: OSError("returned"), middleware=[convert]), "reject returned")
 
     def test_only_true_acknowledges_a_job_whose_handler_has_not_run(self):
-        for slip in (lambda _, call_next: call_next, lambda _, __: None):
+        pool = ThreadPoolExecutor()
+        self.addCleanup(pool.shutdown)
+        for slip in (lambda _, call_next: call_next, lambda _, __: None, lambda _, call_next: pool.submit(call_next)):
             self.assertRegex(self.verdict(self.fail, middleware=[slip]), "^nack .* to skip the handler, return True")
         self.assertEqual(self.verdict(self.fail, middleware=[lambda _, __: True]), "ack")
 

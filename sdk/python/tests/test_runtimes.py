@@ -145,10 +145,15 @@ with app.app_context():
         program = """
 from fanfold._background import loop
 loop().call_soon_threadsafe(threading.Event().wait)
-try:
-    fanfold.Fanfold(queue._config.urls, timeout=0.1).publish("q", 1)
-except fanfold.FanfoldError as error:
-    print(error.code, flush=True)
+import asyncio
+for call in (
+    lambda: fanfold.Fanfold(queue._config.urls, timeout=0.1).publish("q", 1),
+    lambda: asyncio.run(fanfold.AsyncFanfold(queue._config.urls, timeout=0.1).publish("q", 1)),
+):
+    try:
+        call()
+    except fanfold.FanfoldError as error:
+        print(error.code, flush=True)
 os._exit(0)
 """
-        self.assertEqual(self.run_program(program, lambda _: OK), "uncertain\n")
+        self.assertEqual(self.run_program(program, lambda _: OK), "uncertain\nuncertain\n")

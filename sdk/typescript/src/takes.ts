@@ -18,7 +18,7 @@ const ABANDON_AFTER_MS = 1500;
 /** After a take has stayed silent, more will probably follow. For this time, takes can then be late sooner. */
 const ALERT_FOR_MS = 10_000;
 const ALERT_MIN_LATE_MS = 100;
-/** How long a worker stays more patient after an abandoned take has responded after all. */
+/** How long a worker stays more patient after an abandoned take has returned jobs after all. */
 const SLOW_FOR_MS = 60_000;
 /** How long a shutdown waits for an open take before it abandons the take. */
 const OPEN_TAKE_MS = POLL_MS + 1000;
@@ -50,7 +50,7 @@ export class Takes {
   readonly #awaited = new Set<string>();
   readonly #requests = new OpenRequests();
   #alertUntil = 0;
-  /** How long the latest abandoned take that responded has needed, and until when that counts. */
+  /** How long the latest abandoned take with jobs has needed, and until when that counts. */
   #slowTakeMs = 0;
   #slowUntil = 0;
   /** See #closeAbandoned. */
@@ -129,17 +129,18 @@ export class Takes {
     const response = await request.response;
     const abandoned = !this.#awaited.delete(id);
     if (this.#closed) return;
-    if (abandoned && request.status > 0 && request.status < 500) {
-      // Takes with a large job can be slow while empty ones are fast. If each were abandoned, it would never run.
-      this.#slowTakeMs = performance.now() - sentAt;
-      this.#slowUntil = performance.now() + SLOW_FOR_MS;
-    }
     if (response instanceof FanfoldError) {
       if (!abandoned) this.#failed(id, response);
       return;
     }
     for (const [i, { error }] of (response.acks ?? []).entries()) {
       if (!error) this.leases.settled(acks[i]!, undefined, true);
+    }
+    if (abandoned && response.messages[0]) {
+      // Takes with a large job can be slow while empty ones are fast. If each were abandoned, it would never run.
+      // A take that is really lost must still be abandoned before its locks expire.
+      this.#slowTakeMs = Math.min(performance.now() - sentAt, (response.messages[0].visibility_ms ?? 0) / 3);
+      this.#slowUntil = performance.now() + SLOW_FOR_MS;
     }
     if (abandoned || isBefore05(response)) this.#giveBack(response, sentAt);
     else await this.startLate(this.#leasesOf(response, sentAt));

@@ -268,7 +268,8 @@ export class Transport {
     } catch (cause) {
       if (request.result !== undefined) return; // it was cancelled
       let error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });
-      if (error.code === "tls") error = this.#wrongAddress(node, error);
+      // A restarting proxy may show a placeholder certificate.
+      if (error.code === "tls") error = this.#succeeded ? asOutage(error) : this.#wrongAddress(node, error);
       if (error.temporary && error.code !== "throttled") this.#leave(node);
       request.finish(error);
     }

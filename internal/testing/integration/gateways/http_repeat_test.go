@@ -35,6 +35,19 @@ func TestRepeatNeedsEveryQueueToDeduplicate(t *testing.T) {
 	})
 }
 
+// No queue has the topic's name, and the caller still needs the name of the job that will run.
+func TestRepeatNamesTheFirstJobWithFanOut(t *testing.T) {
+	withAPI(t, 1, `{}`, func(s *apiRig) {
+		s.want(1, "PUT /v1/queues/orders?group=mail", `{"partitions":1,"dedup_window":"1m"}`, http.StatusCreated)
+		s.want(1, "POST /v1/topics/orders/messages?id=a", "first", http.StatusOK)
+		taken := s.want(1, "POST /v1/queues/orders/take?group=mail&wait=5s", "", http.StatusOK).Messages
+		again := s.want(1, "POST /v1/topics/orders/messages?id=a&repeat=1s", "again", http.StatusOK)
+		if len(taken) != 1 || !again.Duplicate || again.Job != "orders:0:0" {
+			s.T.Errorf("%d jobs run, and the repeat is %s, duplicate: %t; want the duplicate of orders:0:0", len(taken), again.Job, again.Duplicate)
+		}
+	})
+}
+
 // All nodes get publishes while their links fail. First the leader's answers to one node are lost, so that
 // messages are stored in spite of a 503. Then no node reaches another.
 func TestNotStoredIsCertain(t *testing.T) {

@@ -68,6 +68,11 @@ def submit(work: Coroutine[Any, Any, T]) -> futures.Future[T]:
     return asyncio.run_coroutine_threadsafe(work, loop())
 
 
+def _blocked(timeout: float) -> FanfoldError:
+    text = f"no result in {timeout} s, because the library's thread is blocked; the call may have had its effect"
+    return FanfoldError("uncertain", text)
+
+
 def call(work: Coroutine[Any, Any, T], timeout: float) -> T:
     """Returns the result of work that ends by itself within `timeout`, and gives up if the thread does not run."""
     result = submit(work)
@@ -75,9 +80,22 @@ def call(work: Coroutine[Any, Any, T], timeout: float) -> T:
         result.exception(min(timeout + OVERTIME, threading.TIMEOUT_MAX))
     except futures.TimeoutError:
         result.cancel()
-        text = f"no result in {timeout} s, because the library's thread is blocked; the call may have had its effect"
-        raise FanfoldError("uncertain", text) from None
+        raise _blocked(timeout) from None
     return result.result()
+
+
+async def call_async(work: Coroutine[Any, Any, T], timeout: float) -> T:
+    """Like `call`, on the caller's event loop."""
+    result = submit(work)
+    waiting = asyncio.wrap_future(result)
+    try:
+        await asyncio.wait([waiting], timeout=timeout + OVERTIME)
+        # The thread's own future decides, because the caller's loop may be the one that was held up.
+        if not result.done():
+            raise _blocked(timeout)
+        return await waiting
+    finally:
+        waiting.cancel()
 
 
 def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

@@ -244,18 +244,18 @@ class AsyncFanfold(_Client):
 
     async def declare(self, topic: str, *, group: str | None = None, **settings: Unpack[QueueOptions]) -> None:
         """See Fanfold.declare."""
-        await _awaited(declare(self._session.transport, topic, group, settings))
+        await self._call(declare(self._session.transport, topic, group, settings))
 
     async def publish(self, topic: str, data: object, **options: Unpack[PublishOptions]) -> Published:
         """See Fanfold.publish. If the call is cancelled, the job may be stored."""
         [message] = self._encode([message_of(data, options)])
-        return await _awaited(self._session.publish(topic, message))
+        return await self._call(self._session.publish(topic, message))
 
     async def publish_batch(
         self, topic: str, messages: Iterable[Message], *, encode: Encode | None = None
     ) -> list[Published]:
         """See Fanfold.publish_batch."""
-        return await _awaited(self._session.publish_batch(topic, self._encode(messages, encode)))
+        return await self._call(self._session.publish_batch(topic, self._encode(messages, encode)))
 
     async def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
         """See Fanfold.subscribe. Cancelling the call also begins a shutdown."""
@@ -269,58 +269,58 @@ class AsyncFanfold(_Client):
 
     async def job(self, name: str, *, group: str | None = None) -> JobInfo:
         """See Fanfold.job."""
-        return await _awaited(self._session.job(name, group))
+        return await self._call(self._session.job(name, group))
 
     async def cancel(self, name: str, *, group: str | None = None, running: bool = False) -> JobInfo:
         """See Fanfold.cancel."""
-        return await _awaited(self._session.change_job(name, "/cancel", group, running=running))
+        return await self._call(self._session.change_job(name, "/cancel", group, running=running))
 
     async def retry(self, name: str, *, group: str | None = None, republish: bool = False) -> JobInfo:
         """See Fanfold.retry."""
-        return await _awaited(self._session.change_job(name, "/retry", group, republish=republish))
+        return await self._call(self._session.change_job(name, "/retry", group, republish=republish))
 
     async def declare_schedule(
         self, name: str, topic: str, data: object, **options: Unpack[ScheduleOptions]
     ) -> Schedule:
         """See Fanfold.declare_schedule."""
         body = encode_schedule(topic, data, options, self._default_encode)
-        return await _awaited(self._session.schedule("PUT", name, body=body))
+        return await self._call(self._session.schedule("PUT", name, body=body))
 
     async def describe_schedule(self, name: str) -> Schedule:
         """See Fanfold.describe_schedule."""
-        return await _awaited(self._session.schedule("GET", name))
+        return await self._call(self._session.schedule("GET", name))
 
     async def pause_schedule(self, name: str) -> Schedule:
         """See Fanfold.pause_schedule."""
-        return await _awaited(self._session.schedule("POST", name, "/pause"))
+        return await self._call(self._session.schedule("POST", name, "/pause"))
 
     async def resume_schedule(self, name: str) -> Schedule:
         """See Fanfold.resume_schedule."""
-        return await _awaited(self._session.schedule("POST", name, "/resume"))
+        return await self._call(self._session.schedule("POST", name, "/resume"))
 
     async def run_schedule(self, name: str) -> Schedule:
         """See Fanfold.run_schedule."""
-        return await _awaited(self._session.schedule("POST", name, "/run"))
+        return await self._call(self._session.schedule("POST", name, "/run"))
 
     async def delete_schedule(self, name: str) -> None:
         """See Fanfold.delete_schedule."""
-        await _awaited(self._session.schedule("DELETE", name))
+        await self._call(self._session.schedule("DELETE", name))
 
     async def list_schedules(self) -> AsyncIterator[Schedule]:
         """See Fanfold.list_schedules. Use it with `async for`."""
         after: str | None = ""
         while after is not None:
-            page, after = await _awaited(self._session.schedules(after))
+            page, after = await self._call(self._session.schedules(after))
             for schedule in page:
                 yield schedule
 
     async def depth(self, topic: str, *, group: str | None = None) -> Depth:
         """See Fanfold.depth."""
-        return await _awaited(self._session.depth(topic, group))
+        return await self._call(self._session.depth(topic, group))
 
     async def advice(self, topic: str, *, group: str | None = None) -> Advice:
         """See Fanfold.advice."""
-        return await _awaited(self._session.advice(topic, group))
+        return await self._call(self._session.advice(topic, group))
 
     async def close(self) -> None:
         """See Fanfold.close."""
@@ -331,3 +331,6 @@ class AsyncFanfold(_Client):
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    async def _call(self, work: Coroutine[Any, Any, T]) -> T:
+        return await _background.call_async(work, self._config.timeout)

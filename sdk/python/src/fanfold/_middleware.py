@@ -4,8 +4,10 @@ A middleware that returns None passes on the result of `call_next`. Otherwise a 
 acknowledge the jobs that a batch handler has reported as failed.
 """
 
+import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from concurrent.futures import Future
 from typing import Any
 
 from ._options import Middleware
@@ -41,14 +43,14 @@ def _result_of(layer: Middleware, returned: object, inner_results: list[object])
     A middleware that has not waited for `call_next` must return True, or a batch's failures. Anything else is
     probably a slip, such as `return call_next`, which would acknowledge a job that has not run.
     """
-    if inner_results:
+    if inner_results and not isinstance(returned, Future | asyncio.Future):  # a future would hide a failure
         return inner_results[-1] if returned is None else returned
     if returned is True:
         return None
     if isinstance(returned, Mapping):
         return returned
     name = getattr(layer, "__name__", repr(layer))
-    raise TypeError(f"the middleware {name} returned before call_next() had run; to skip the handler, return True")
+    raise TypeError(f"the middleware {name} did not wait for call_next(); to skip the handler, return True")
 
 
 def run_plain(layers: Sequence[Middleware], argument: object, handle: Callable[[], object]) -> object:

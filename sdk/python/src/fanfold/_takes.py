@@ -23,7 +23,7 @@ ABANDON_AFTER = 1.5  # the shortest time for which a late take may stay silent b
 # After a take has stayed silent, more will probably follow. For ALERT_FOR seconds, takes can then be late sooner.
 ALERT_FOR = 10.0
 ALERT_MIN_LATE = 0.1
-SLOW_FOR = 60.0  # how long a worker stays more patient after an abandoned take has responded after all
+SLOW_FOR = 60.0  # how long a worker stays more patient after an abandoned take has returned jobs after all
 OPEN_TAKE = POLL + 1.0  # how long a shutdown waits for an open take before it abandons the take
 
 
@@ -129,10 +129,6 @@ class Takes:
         self._awaited.discard(take_id)
         if self._closed:
             return
-        if abandoned and 0 < request.status < 500:
-            # Takes with a large job can be slow while empty ones are fast. If each were abandoned, it would never run.
-            self._slow_take = monotonic() - sent_at
-            self._slow_until = monotonic() + SLOW_FOR
         if isinstance(response, FanfoldError):
             if not abandoned:
                 self._failed(take_id, response)
@@ -140,6 +136,11 @@ class Takes:
         for lease, error in zip(acks, errors_of(response.get("acks", [])), strict=True):
             if not error:
                 self._leases.settled(lease, None, repeated=True)
+        if abandoned and response["messages"]:
+            # Takes with a large job can be slow while empty ones are fast. If each were abandoned, it would never run.
+            # A take that is really lost must still be abandoned before its locks expire.
+            self._slow_take = min(monotonic() - sent_at, response["messages"][0].get("visibility_ms", 0) / 1000 / 3)
+            self._slow_until = monotonic() + SLOW_FOR
         if abandoned or _is_before_05(response):
             self._give_back(response)
         else:

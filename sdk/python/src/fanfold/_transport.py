@@ -327,8 +327,9 @@ class Transport:
         """Makes a refusal temporary if another address, a proxy that recovers, or a newer token may cure it."""
         error = _failure(node.url, cause, sent)
         node.unfit = error.code == "tls" or isinstance(cause, _ForeignAnswer)
-        if isinstance(cause, _ForeignAnswer) and self._has_succeeded:
-            return FanfoldError("uncertain" if cause.status < 300 else "unavailable", error.message)
+        if node.unfit and self._has_succeeded:  # a restarting proxy may show a placeholder page or certificate
+            carried_out = isinstance(cause, _ForeignAnswer) and cause.status < 300
+            return FanfoldError("uncertain" if carried_out else "unavailable", error.message)
         if node.unfit and not all(other.unfit for other in self._nodes):
             return FanfoldError("unavailable", error.message, error)
         return self._login.judge_refusal(error) if error.code == "unauthenticated" else error

@@ -58,4 +58,7 @@ class Headers(dict[str, str]):
 
 
 def id_of(headers: Mapping[str, str]) -> str | None:
-    return next((headers[name] for name in ID_HEADERS if headers.get(name)), None)
+    for name in ID_HEADERS:
+        if found := headers.get(name):
+            return found
+    return None

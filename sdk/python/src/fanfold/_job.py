@@ -80,11 +80,20 @@ class Job(Generic[T]):
 
     def __init__(self, lease: Lease, decode: Decode | None) -> None:
         taken = lease.taken
-        headers = {h["key"]: bytes_of(h).decode(errors="replace") for h in taken.get("headers") or ()}
-        binary = [h["key"] for h in taken.get("headers") or () if h.get("value_encoding")]
+        headers: dict[str, str] = {}
+        binary = []
+        content_type = ""
+        for header in taken.get("headers") or ():
+            name = header["key"]
+            if header.get("value_encoding"):
+                binary.append(name)
+                headers[name] = bytes_of(header).decode(errors="replace")
+            else:
+                headers[name] = header.get("value") or ""
+            if name.lower() == "content-type":
+                content_type = headers[name]
         self.headers = Headers(headers, binary)
         self.value = bytes_of(taken)
-        content_type = next((value for key, value in reversed(headers.items()) if key.lower() == "content-type"), "")
         self.data = _decode(self.value, decode or _decode_for(content_type))
         self.name = lease.name
         self.deliveries = taken["deliveries"]

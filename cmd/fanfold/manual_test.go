@@ -24,6 +24,7 @@ var elsewhere = []string{
 	"$EDITOR", "bash", "cd", "docker", "go", "install", "journalctl",
 	"kafka-client-metrics.sh", "kafka-configs.sh", "kill", "kubectl", "make",
 	"prometheus", "promtool", "systemctl", "useradd",
+	"gunicorn", "python", "uwsgi", // interop/libraries runs these
 }
 
 // What a chapter needs beside a cluster of three nodes that is well, with the topics

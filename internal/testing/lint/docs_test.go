@@ -233,7 +233,7 @@ var notOurs = []string{
 	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
 	"fanfold.priority", "fanfold.ttl",
-	"job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.value", "queue.job", "data.user.tags", // of the libraries
+	"job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
 	"conf.d", "nginx.conf",
 	"confirms.level", "fanfold.feature.level", // of the protocol between nodes, and of UpdateFeatures
 	"fanfold.id", "fanfold.origin", "fanfold.redriven", "fanfold.schedule", "fanfold.schedule.tick",

@@ -5,6 +5,7 @@ import logging
 import subprocess
 import sys
 import threading
+import time
 import unittest
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -15,6 +16,13 @@ from fanfold import Fanfold, FanfoldError
 LIMIT = 60
 OK = {"results": [{"job": "q:0:0"}]}
 logging.getLogger("fanfold").addHandler(logging.NullHandler())
+
+
+def soon(condition):
+    deadline = time.monotonic() + LIMIT
+    while not condition():
+        assert time.monotonic() < deadline, "the condition has not come true"
+        time.sleep(0.01)
 
 
 def problem(status, code, **more):

@@ -7,7 +7,7 @@ from datetime import date, datetime, time, timezone
 from decimal import Decimal
 from uuid import UUID
 
-from fakes import OK, FakeNodes, problem
+from fakes import OK, FakeNodes, problem, soon
 
 from fanfold import AsyncFanfold, Fanfold, FanfoldError, Message
 from fanfold._message import encode_message
@@ -90,7 +90,7 @@ class CallsTest(FakeNodes):
         queue = self.fake(lambda call: refusal if "if_deleted" in call else {})
         with self.assertLogs("fanfold") as logged:
             queue.declare("q", if_deleted="refuse", fair=True)
-        self.assertIn("cannot check", logged.output[0])
+            soon(lambda: any("cannot check" in line for line in logged.output))  # another thread writes the log
         self.assertEqual([call["fair"] for call in self.calls], [True, True])
 
     def test_both_clients_list_all_pages_of_schedules(self):

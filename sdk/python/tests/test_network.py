@@ -11,18 +11,11 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from fakes import LIMIT, OK, FakeNodes, jobs, problem
+from fakes import LIMIT, OK, FakeNodes, jobs, problem, soon
 
 from fanfold import Fanfold, FanfoldError, Message, Snooze
 from fanfold._background import submit
 from fanfold._requests import FIRST_LATE, MAX_LATE, MIN_LATE, ResponseTimes
-
-
-def soon(condition):
-    deadline = time.monotonic() + LIMIT
-    while not condition():
-        assert time.monotonic() < deadline, "the condition has not come true"
-        time.sleep(0.01)
 
 
 def stored(call):

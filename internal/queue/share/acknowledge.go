@@ -62,7 +62,7 @@ type Options struct {
 	// Refused is for Snooze: Reason says why the work could not be done for now.
 	Refused bool
 	// Deaf says that the worker cannot be told of a stop, as over AMQP. So a cancelled record stays with it until it
-	// answers, and its acceptance counts for a record that has run for too long, while it has the lock.
+	// answers or has run for too long, and its acceptance counts for a record that has run for too long, while it has the lock.
 	Deaf bool
 	// Transaction is for AcceptIn, and only for that.
 	Transaction Transaction

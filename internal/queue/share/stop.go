@@ -72,6 +72,11 @@ func (p *Partition) overruns(r *run) bool {
 	return ok && at <= min(p.now, r.lock) // a lock that ended earlier has only run out
 }
 
+// exceedsMaxRunning is overruns for a cancelled delivery, which keeps its stop and needs no timer.
+func (p *Partition) exceedsMaxRunning(r *run) bool {
+	return p.cfg.MaxRunning > 0 && !r.waits && r.began+instant(p.cfg.MaxRunning) <= p.now
+}
+
 // setMaxRunning changes the limit, on which the timers of all locks depend.
 func (p *Partition) setMaxRunning(d time.Duration) {
 	if d == p.cfg.MaxRunning {
@@ -157,7 +162,7 @@ func (p *Partition) answer(first, last int64, t Type, o *Options) {
 		r := p.runs.at(first)
 		end := min(r.last, last)
 		switch {
-		case r.stop == 0, o.Deaf && t == Renew && r.stop == Cancelled, o.Deaf && t == Accept && r.stop == Overran:
+		case r.stop == 0, o.Deaf && t == Renew && r.stop == Cancelled && !p.exceedsMaxRunning(r), o.Deaf && t == Accept && r.stop == Overran:
 			p.acknowledge(first, end, t, o)
 		case o.Deaf && t == Renew:
 			p.renewOnce(r, span{first, end})

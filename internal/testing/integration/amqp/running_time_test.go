@@ -89,3 +89,31 @@ func TestAWorkerThatCannotBeToldKeepsItsOtherJobs(t *testing.T) {
 		}
 	})
 }
+
+func TestACancelledJobKeepsItsMaximumRunningTime(t *testing.T) {
+	for name, cancelAfter := range map[string]time.Duration{"before the limit": time.Second, "after the limit": 8 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(s simulation) {
+				service, q := s.Node(1).Queues(), queueapi.Queue{Topic: "q", Group: "q"}
+				must(s.t, errOf(service.Create(s.t.Context(), queueapi.Caller{}, queuewire.Spec{
+					Queue: q, Partitions: 1, Configs: map[string]string{setting.MaxRunningTime: "5000", setting.Visibility: "10000", setting.Concurrency: "1"},
+				})))
+				hung, other := s.at(1), s.at(2)
+				hung.send("A B")
+				closed := hung.conn.NotifyClose(make(chan *rabbit.Error, 1))
+				next(s.t, hung.consume("hung"))
+				deliveries := other.consume("other")
+				s.pass(cancelAfter)
+				s.firstJob("q", queuewire.CancelRunningJob)
+				s.pass(12*time.Second - cancelAfter)
+				if len(closed) > 0 {
+					s.t.Error("the worker has had no visibility timeout to respond")
+				}
+				hung.fails(rabbit.ConnectionForced, next(s.t, closed))
+				if d := next(s.t, deliveries); string(d.Body) != "B" {
+					s.t.Errorf("the other worker gets %s, want the job that was blocked", d.Body)
+				}
+			})
+		})
+	}
+}

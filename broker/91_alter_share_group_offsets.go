@@ -83,7 +83,13 @@ func (c *conn) alterShareGroupOffsets(ctx context.Context, req *kmsg.AlterShareG
 			}
 			k := share.Key{Group: req.GroupID, Topic: t.ID, Partition: p.Partition}
 			if how != queuewire.BeginAnew {
-				running.Go(func() { c.shareAltered(&out.Partitions[j], rights.changeRecords(ctx, k, &p, foreign)) })
+				running.Go(func() {
+					discarded, err := rights.changeRecords(ctx, k, &p, foreign)
+					c.shareAltered(&out.Partitions[j], err)
+					if err == nil && how == queuewire.GivesUp {
+						queuewire.SetDiscarded(&out.Partitions[j].UnknownTags, discarded)
+					}
+				})
 				continue
 			}
 			if !begins {
@@ -145,51 +151,58 @@ func rewindsNowhere(req *kmsg.AlterShareGroupOffsetsRequest) bool {
 	return some
 }
 
-func (g *gate) ChangeRecords(ctx context.Context, c queue.Caller, group string, t *cluster.Topic, changes kmsg.AlterShareGroupOffsetsRequestTopic) []error {
+func (g *gate) ChangeRecords(ctx context.Context, c queue.Caller, group string, t *cluster.Topic, changes kmsg.AlterShareGroupOffsetsRequestTopic) []queuewire.SpanResult {
 	rights := g.srv.accessOf(gatewayClient{g.srv, c}, c.Principal, c.Address.Addr())
 	foreign := rights.foreignDeadLetters(queuewire.Queue{Topic: t.Name, Group: group})
-	each := wait.Each(changes.Partitions, changedTogether, func(p kmsg.AlterShareGroupOffsetsRequestTopicPartition) error {
-		if err := host.CheckPartition(t, p.Partition); err != nil {
-			return err
+	results := make([]queuewire.SpanResult, len(changes.Partitions))
+	indexes := make([]int, len(results))
+	for i := range indexes {
+		indexes[i] = i
+	}
+	each := wait.Each(indexes, changedTogether, func(i int) error {
+		p, r := &changes.Partitions[i], &results[i]
+		if r.Err = host.CheckPartition(t, p.Partition); r.Err == nil {
+			r.Discarded, r.Err = rights.changeRecords(ctx, share.Key{Group: group, Topic: t.ID, Partition: p.Partition}, p, foreign)
 		}
-		return rights.changeRecords(ctx, share.Key{Group: group, Topic: t.ID, Partition: p.Partition}, &p, foreign)
+		return r.Err
 	})
 	g.auditChange(c, "AlterShareGroupOffsets", "group "+group, shareChangeText(&changes), cmp.Or(each...))
-	return each
+	return results
 }
 
 // changedTogether is how many ranges a call changes at a time. These share their writes.
 const changedTogether = 500
 
 // changeRecords does what Fanfold's tagged fields ask for some records of a partition. foreign is the result of foreignDeadLetters.
-func (a *access) changeRecords(ctx context.Context, k share.Key, p *kmsg.AlterShareGroupOffsetsRequestTopicPartition, foreign []queuewire.Queue) error {
+func (a *access) changeRecords(ctx context.Context, k share.Key, p *kmsg.AlterShareGroupOffsetsRequestTopicPartition, foreign []queuewire.Queue) (discarded int64, _ error) {
 	s := a.srv
 	how, last := queuewire.ChangeOf(&p.UnknownTags)
 	if p.StartOffset < 0 {
-		return protocol.Errorf(kerr.InvalidRequest, "there is no offset %d", p.StartOffset)
+		return 0, protocol.Errorf(kerr.InvalidRequest, "there is no offset %d", p.StartOffset)
 	}
 	if err := a.checkDeadLetters(ctx, k, p.StartOffset, last, foreign); err != nil {
-		return err
+		return 0, err
 	}
 	switch how {
 	case queuewire.GivesUp:
-		return s.queues.Purge(ctx, k, p.StartOffset, last)
+		purged, err := s.queues.Purge(ctx, k, p.StartOffset, last)
+		return purged.Jobs, err
 	case queuewire.Replays:
-		return s.queues.Replay(ctx, k, p.StartOffset, last)
+		return 0, s.queues.Replay(ctx, k, p.StartOffset, last)
 	case queuewire.MovesAhead:
-		return s.queues.MoveAhead(ctx, k, p.StartOffset, last)
+		return 0, s.queues.MoveAhead(ctx, k, p.StartOffset, last)
 	case queuewire.BeginsHold, queuewire.EndsHold:
 		if last != p.StartOffset {
-			return protocol.Errorf(kerr.InvalidRequest, "a hold is for one record")
+			return 0, protocol.Errorf(kerr.InvalidRequest, "a hold is for one record")
 		}
-		return s.queues.Hold(ctx, k, last, how == queuewire.BeginsHold)
+		return 0, s.queues.Hold(ctx, k, last, how == queuewire.BeginsHold)
 	default:
 	}
 	delay, ok := queuewire.Holds(&p.UnknownTags)
 	if !ok {
-		return protocol.Errorf(kerr.InvalidRequest, "records cannot be held back for longer than %v", queuewire.MaxDelay)
+		return 0, protocol.Errorf(kerr.InvalidRequest, "records cannot be held back for longer than %v", queuewire.MaxDelay)
 	}
-	return s.queues.Redrive(ctx, k, p.StartOffset, last, delay)
+	return 0, s.queues.Redrive(ctx, k, p.StartOffset, last, delay)
 }
 
 func (c *conn) shareAltered(p *kmsg.AlterShareGroupOffsetsResponseTopicPartition, err error) {

@@ -156,7 +156,7 @@ func (k remoteCluster) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, er
 }
 
 // Change refuses Apache Kafka, which would ignore the tagged fields and move the start of the group.
-func (k remoteCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, how jobs.How) ([]error, error) {
+func (k remoteCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, how jobs.How) ([]queuewire.SpanResult, error) {
 	if len(spans) == 0 {
 		return nil, withCause(k.mayChange(ctx, q))
 	}
@@ -182,10 +182,11 @@ func (k remoteCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, h
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != len(spans) {
 		return nil, errors.New("the broker's answer does not mention all partitions")
 	}
-	each := make([]error, len(spans))
+	each := make([]queuewire.SpanResult, len(spans))
 	for i, p := range resp.Topics[0].Partitions {
+		each[i].Discarded = queuewire.Discarded(&p.UnknownTags)
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-			each[i] = jobs.Explained(ProtocolText(err, orEmpty(p.ErrorMessage)), err)
+			each[i].Err = jobs.Explained(ProtocolText(err, orEmpty(p.ErrorMessage)), err)
 		}
 	}
 	return each, nil

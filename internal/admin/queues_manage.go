@@ -19,9 +19,9 @@ type PurgedQueue struct {
 	Topic  string `json:"topic"`
 	Group  string `json:"group"`
 	Result string `json:"result"`         // purged, or would be purged
-	Jobs   int64  `json:"jobs"`           // that were ready, delayed or blocked before
+	Jobs   int64  `json:"jobs"`           // that were removed, or would be
 	Locked int64  `json:"locked"`         // by workers, and left to them
-	Note   string `json:"note,omitempty"` // what a purge of dead letters could not reach
+	Note   string `json:"note,omitempty"` // see queuewire.Purged
 }
 
 // PurgedQueueOf returns what to tell of a purge.

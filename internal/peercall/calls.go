@@ -37,7 +37,7 @@ const (
 	Rewind          LeaderCall[RewindRequest, RedriveAnswer]                  = 65
 	Wake            LeaderCall[Key, Watermark]                                = 68 // the share partition must act without a client's request
 	View            LeaderCall[ViewRequest, ViewAnswer]                       = 69
-	Purge           LeaderCall[PurgeRequest, Watermark]                       = 70
+	Purge           LeaderCall[PurgeRequest, PurgeAnswer]                     = 70
 	Redrive         LeaderCall[RedriveRequest, RedriveAnswer]                 = 72
 	EndTransaction  LeaderCall[EndTransactionRequest, Watermark]              = 73
 	EpochEnd        LeaderCall[EpochEndRequest, EpochEndAnswer]               = 90

@@ -87,6 +87,29 @@ func (PurgeRequest) unpack(f frame) PurgeRequest {
 	return PurgeRequest{f.key, f.offset, f.number, f.millis == 1}
 }
 
+// PurgeAnswer answers a PurgeRequest.
+type PurgeAnswer struct {
+	HighWatermark int64
+	Counted       bool  // false for PurgeRequest.All, and from the nodes of earlier releases
+	Jobs          int64 // that were discarded
+	Locked        int64 // in the whole partition
+}
+
+func (a PurgeAnswer) pack() (int64, []byte) {
+	if !a.Counted {
+		return a.HighWatermark, nil
+	}
+	b := binary.BigEndian.AppendUint64(nil, uint64(a.Jobs))
+	return a.HighWatermark, binary.BigEndian.AppendUint64(b, uint64(a.Locked))
+}
+
+func (PurgeAnswer) unpack(n int64, b []byte) PurgeAnswer {
+	if len(b) < 16 {
+		return PurgeAnswer{HighWatermark: n}
+	}
+	return PurgeAnswer{n, true, int64(binary.BigEndian.Uint64(b)), int64(binary.BigEndian.Uint64(b[8:]))}
+}
+
 // SpanRequest names the records of a partition from First to Last.
 type SpanRequest struct {
 	Key

@@ -40,8 +40,8 @@ func TestLeaderCallsStayAsReleased(t *testing.T) {
 		released(Wake, k, Watermark{9}),
 		released(Rewind, RewindRequest{Key: k, Offset: -1}, RedriveAnswer{HighWatermark: 9, Failure: []byte{}}),
 		released(View, ViewRequest{Key: k, From: 1, MaxRuns: 2}, ViewAnswer{HighWatermark: 9, View: []byte("v")}),
-		released(Purge, PurgeRequest{Key: k, First: 1, Last: 2}, Watermark{9}),
-		released(Purge, PurgeRequest{Key: k, Last: 2, All: true}, Watermark{9}),
+		released(Purge, PurgeRequest{Key: k, First: 1, Last: 2}, PurgeAnswer{HighWatermark: 9}),
+		released(Purge, PurgeRequest{Key: k, Last: 2, All: true}, PurgeAnswer{HighWatermark: 9}),
 		released(Redrive, RedriveRequest{Key: k, First: 1, Last: 2, DelayMillis: 3}, RedriveAnswer{HighWatermark: 9, Failure: []byte{1, 0, 1}}),
 		released(EndTransaction, EndTransactionRequest{Key: k, Producer: 5, Epoch: 6, Commit: true}, Watermark{9}),
 		released(EndTransaction, EndTransactionRequest{Key: k, Producer: 5, Epoch: 6, Raised: true}, Watermark{9}),
@@ -66,5 +66,16 @@ func TestLeaderCallsStayAsReleased(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Run(name, func(t *testing.T) { check(t, request, answer) })
+	}
+}
+
+func TestPurgeAnswerCarriesItsCounts(t *testing.T) {
+	want := PurgeAnswer{HighWatermark: 9, Counted: true, Jobs: 5, Locked: 2}
+	encoded := encodeAnswer(want)
+	if got, err := parseAnswer[PurgeAnswer](encoded); err != nil || got != want {
+		t.Errorf("it is read as %+v, %v", got, err)
+	}
+	if got, err := parseAnswer[Watermark](encoded); err != nil || got.HighWatermark != 9 {
+		t.Errorf("an earlier release reads it as %+v, %v", got, err)
 	}
 }

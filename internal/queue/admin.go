@@ -92,23 +92,31 @@ func (s *Service) RoughCount(ctx context.Context, e catalog.Entry) (sum queuewir
 	return sum, err
 }
 
-// Purge makes a group give up the records from first to last.
-func (s *Service) Purge(ctx context.Context, k share.Key, first, last int64) error {
+// Purge makes a group give up the records from first to last that are not locked, and returns what the partition's
+// leader has counted. Jobs is queuewire.Uncounted if that leader is of an earlier release.
+func (s *Service) Purge(ctx context.Context, k share.Key, first, last int64) (queuewire.Purged, error) {
 	return s.purge(ctx, peercall.PurgeRequest{Key: peercall.Key(k), First: first, Last: last})
 }
 
 // Clear makes a group give up all records, also those that workers have, and forget their ids.
 func (s *Service) Clear(ctx context.Context, k share.Key) error {
-	return s.purge(ctx, peercall.PurgeRequest{Key: peercall.Key(k), Last: math.MaxInt64, All: true})
+	_, err := s.purge(ctx, peercall.PurgeRequest{Key: peercall.Key(k), Last: math.MaxInt64, All: true})
+	return err
 }
 
 // purge does nothing if the group has not begun to read the partition.
-func (s *Service) purge(ctx context.Context, req peercall.PurgeRequest) error {
+func (s *Service) purge(ctx context.Context, req peercall.PurgeRequest) (none queuewire.Purged, _ error) {
 	if begun, err := s.begun(ctx, share.Key(req.Key)); !begun {
-		return err
+		return none, err
 	}
-	_, err := peercall.Purge.Await(ctx, s.peers, req)
-	return err
+	a, err := peercall.Purge.Await(ctx, s.peers, req)
+	if err != nil {
+		return none, err
+	}
+	if !a.Counted {
+		return queuewire.Purged{Jobs: queuewire.Uncounted}, nil
+	}
+	return queuewire.Purged{Jobs: a.Jobs, Locked: a.Locked}, nil
 }
 
 // Redrive delivers the records from first to last to a group again, after a delay.
@@ -211,16 +219,17 @@ func (s *Service) answerRewind(ctx context.Context, req peercall.RewindRequest, 
 	return refusing(r, err)
 }
 
-func (s *Service) answerPurge(ctx context.Context, req peercall.PurgeRequest, r node.Replica) (peercall.Watermark, error) {
+func (s *Service) answerPurge(ctx context.Context, req peercall.PurgeRequest, r node.Replica) (peercall.PurgeAnswer, error) {
+	var purged queuewire.Purged
 	p, err := s.Open(ctx, share.Key(req.Key), r)
 	switch {
 	case p == nil:
 	case req.All:
 		err = p.Clear(ctx)
 	default:
-		err = p.GiveUp(ctx, req.First, req.Last)
+		purged, err = p.Purge(ctx, req.First, req.Last)
 	}
-	return watermark(r), err
+	return peercall.PurgeAnswer{HighWatermark: r.HighWatermark(), Counted: !req.All, Jobs: purged.Jobs, Locked: purged.Locked}, err
 }
 
 func (s *Service) answerRedrive(ctx context.Context, req peercall.RedriveRequest, r node.Replica) (peercall.RedriveAnswer, error) {

@@ -98,8 +98,8 @@ type Gate interface {
 	Purged(c Caller, q queuewire.Queue, partitions int, err error)
 	// ChangeRecords makes the changes of queuewire to records of a topic, as Kafka's request for them does: it refuses
 	// the dead letters of queues that the caller may not purge, and writes the audit log. The caller must be allowed OpBegin.
-	// It returns an error or nil for each change.
-	ChangeRecords(ctx context.Context, c Caller, group string, t *cluster.Topic, changes kmsg.AlterShareGroupOffsetsRequestTopic) []error
+	// It returns a result for each change.
+	ChangeRecords(ctx context.Context, c Caller, group string, t *cluster.Topic, changes kmsg.AlterShareGroupOffsetsRequestTopic) []queuewire.SpanResult
 	// ChangedJob writes a change of one job to the audit log, or the attempt.
 	ChangedJob(c Caller, call *queuewire.JobCall, err error)
 	// ChangedSchedule does the same for a schedule.

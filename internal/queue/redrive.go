@@ -58,7 +58,8 @@ func (s *Service) confirmRecords(ctx context.Context, p *sharehub.Partition, spa
 		nodes = append(nodes, r.Node)
 	}
 	if err := s.askReplicas(ctx, nodes, span); err != nil {
-		return cmp.Or(p.GiveUp(ctx, span.First, span.Last), err)
+		_, notFinished := p.Purge(ctx, span.First, span.Last)
+		return cmp.Or(notFinished, err)
 	}
 	return nil
 }

@@ -54,7 +54,9 @@ func TestLateRemovalSparesTheNextQueue(t *testing.T) {
 	p.Create(catalog.NewQueue(p.Image, old.QueueKey, nil))
 	must(t, s.Commit(t.Context(), p))
 	wantStart(t, s, topic, 0)
-	must(t, s.Purge(t.Context(), share.Key{Group: "workers", Topic: topic.ID}, 0, 0))
+	if _, err := s.Purge(t.Context(), share.Key{Group: "workers", Topic: topic.ID}, 0, 0); err != nil {
+		t.Fatal(err)
+	}
 
 	must(t, s.removeStates(t.Context(), &cluster.DeletedQueue{ID: old.ID, QueueKey: old.QueueKey, TopicID: topic.ID}))
 	wantStart(t, s, topic, 1)

@@ -126,7 +126,7 @@ func (g *Gateway) removeFromMemory(ctx context.Context, q *Queue, when condition
 	return messages, nil
 }
 
-// PurgeQueue removes the messages that no consumer has, and returns how many were ready.
+// PurgeQueue removes the messages that no consumer has, and returns their number.
 func (g *Gateway) PurgeQueue(ctx context.Context, c queueapi.Caller, virtualHost, name string) (messages int64, err error) {
 	messages, err = g.purgeQueue(ctx, c, nil, route.Name{VirtualHost: virtualHost, Name: name})
 	return messages, translate(err)

@@ -124,13 +124,21 @@ func (a *Action) delete(ctx context.Context, c Cluster, q Queue, jobs []Job, cha
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.patience()) // so that the count is right
 	defer cancel()
 	for some := range slices.Chunk(spans, deletedSpans) {
-		if !a.DryRun {
-			if err := ChangeSpans(ctx, c, q, some, queuewire.GiveUp); err != nil {
-				return err
-			}
-		}
+		var found int64
 		for _, s := range some {
-			changed.Done += s.Last - s.First + 1
+			found += s.Last - s.First + 1
+		}
+		if a.DryRun {
+			changed.Done += found
+			continue
+		}
+		removed, err := discard(ctx, c, q, some)
+		if removed == queuewire.Uncounted {
+			removed = found
+		}
+		changed.Done += removed
+		if err != nil {
+			return err
 		}
 	}
 	return nil

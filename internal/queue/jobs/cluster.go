@@ -26,9 +26,9 @@ type Cluster interface {
 	Runs(ctx context.Context, q Queue, of queuewire.RunsOf) ([]queuewire.Run, error)
 	// Read sends one fetch. With an [UndecodableError] it also returns the records before that batch.
 	Read(ctx context.Context, f Fetch) (Fetched, error)
-	// Change changes the state of records, and returns an error or nil for each span. The spans are handled in
+	// Change changes the state of records, and returns a result for each span. The spans are handled in
 	// any order. Without spans it only checks the user's rights.
-	Change(ctx context.Context, q Queue, spans []Span, how How) (each []error, _ error)
+	Change(ctx context.Context, q Queue, spans []Span, how How) (each []queuewire.SpanResult, _ error)
 	// Publish appends records to their partitions, in their order, and sets their offsets. They have one timestamp. It returns an error or
 	// nil for each. The error is POLICY_VIOLATION if a queue is full.
 	Publish(ctx context.Context, to *Log, records []*kgo.Record) []error
@@ -218,13 +218,19 @@ func changeEach(ctx context.Context, c Cluster, q Queue, spans []Span, how How) 
 	if len(spans) == 0 {
 		return nil, nil
 	}
-	each, err = c.Change(ctx, q, spans, how)
-	for i, failure := range each {
-		if failure != nil {
-			each[i] = fmt.Errorf("%s, partition %d: %w", q, spans[i].Partition, failure)
+	results, err := c.Change(ctx, q, spans, how)
+	return spanErrors(q, spans, results), err
+}
+
+// spanErrors returns an error or nil for each result. The errors name their partition.
+func spanErrors(q Queue, spans []Span, results []queuewire.SpanResult) []error {
+	each := make([]error, len(results))
+	for i, r := range results {
+		if r.Err != nil {
+			each[i] = fmt.Errorf("%s, partition %d: %w", q, spans[i].Partition, r.Err)
 		}
 	}
-	return each, err
+	return each
 }
 
 // ChangeSpans is Cluster.Change for a caller that need not know which spans have failed.

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 
@@ -53,15 +54,45 @@ func Purge(ctx context.Context, c Cluster, asked queuewire.Purge, only *Span) (p
 	if asked.DryRun {
 		return purged, nil
 	}
-	return purged, ChangeSpans(ctx, c, q, spans, queuewire.GiveUp)
+	removed, err := discard(ctx, c, q, spans)
+	if removed != queuewire.Uncounted {
+		purged.Jobs = removed
+	} else if only == nil {
+		purged.Note = EstimatedPurge
+	}
+	return purged, err
+}
+
+// EstimatedPurge is the note for a purge whose jobs could only be counted before it.
+const EstimatedPurge = "the count is from just before the purge, because a broker of an earlier release does not report what it removes"
+
+// discard has a group give up the records of spans that no worker has, and returns how many those were. With an error
+// that is the number in the spans that have succeeded. Otherwise it may be queuewire.Uncounted.
+func discard(ctx context.Context, c Cluster, q Queue, spans []Span) (removed int64, _ error) {
+	if len(spans) == 0 {
+		return 0, nil
+	}
+	results, err := c.Change(ctx, q, spans, queuewire.GiveUp)
+	if err != nil {
+		return 0, err
+	}
+	counted := true
+	for _, r := range results {
+		counted = counted && r.Discarded != queuewire.Uncounted
+		removed += max(r.Discarded, 0)
+	}
+	if err := errors.Join(spanErrors(q, spans, results)...); err != nil || counted {
+		return removed, err
+	}
+	return queuewire.Uncounted, nil
 }
 
 // PurgeBefore has a group give up the records below ends that no worker has. So jobs stay that were
-// published after somebody has looked at the queue.
-func PurgeBefore(ctx context.Context, c Cluster, q Queue, ends Cursor) error {
+// published after somebody has looked at the queue. It returns how many jobs it has removed, or queuewire.Uncounted.
+func PurgeBefore(ctx context.Context, c Cluster, q Queue, ends Cursor) (removed int64, _ error) {
 	partitions, err := partitionsOf(ctx, c, q)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var spans []Span
 	for _, p := range partitions {
@@ -69,7 +100,7 @@ func PurgeBefore(ctx context.Context, c Cluster, q Queue, ends Cursor) error {
 			spans = append(spans, Span{Partition: p.Partition, First: 0, Last: end - 1})
 		}
 	}
-	return ChangeSpans(ctx, c, q, spans, queuewire.GiveUp)
+	return discard(ctx, c, q, spans)
 }
 
 // waiting counts the records of a span as a partition's are counted.

@@ -247,7 +247,7 @@ func (v *callerView) fetch(ctx context.Context, c Caller, f jobs.Fetch) (fetched
 // movedErrors are the answers of a node that does not lead a partition, or does not know that yet.
 var movedErrors = []error{kerr.NotLeaderForPartition, kerr.LeaderNotAvailable, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition}
 
-func (v *callerView) Change(ctx context.Context, q Queue, spans []jobs.Span, how jobs.How) ([]error, error) {
+func (v *callerView) Change(ctx context.Context, q Queue, spans []jobs.Span, how jobs.How) ([]queuewire.SpanResult, error) {
 	if err := v.pace(ctx); err != nil {
 		return nil, err
 	}
@@ -266,7 +266,7 @@ func (v *callerView) Change(ctx context.Context, q Queue, spans []jobs.Span, how
 	}
 	each := v.s.gate.ChangeRecords(ctx, v.c, q.Group, from.Topic, how.Of(q.Topic, spans))
 	for i := range each {
-		each[i] = told(each[i])
+		each[i].Err = told(each[i].Err)
 	}
 	return each, nil
 }

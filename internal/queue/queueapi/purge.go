@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
@@ -35,12 +36,32 @@ func (s *Service) purge(ctx context.Context, c Caller, p queuewire.Purge, needs 
 	} else if err != nil {
 		return none, err
 	}
+	// The count also has the leaders read ahead, so that they know which records are duplicates or have expired.
 	n, err := inner(s).Leases.Count(ctx, q)
-	if err == nil && !p.DryRun {
-		err = eachPartition(q, func(k share.Key) error { return inner(s).Purge(ctx, k, 0, math.MaxInt64) })
-		s.gate.Purged(c, p.Queue, len(q.Topic.Partitions), err)
+	before := queuewire.Purged{Jobs: n.Ready + n.Delayed + n.Blocked, Locked: n.Locked}
+	if err != nil || p.DryRun {
+		return before, classify(err, Unavailable)
 	}
-	return queuewire.Purged{Jobs: n.Ready + n.Delayed + n.Blocked, Locked: n.Locked}, classify(err, Unavailable)
+	each := make([]queuewire.Purged, len(q.Topic.Partitions))
+	err = eachPartition(q, func(k share.Key) (err error) {
+		each[k.Partition], err = inner(s).Purge(ctx, k, 0, math.MaxInt64)
+		return err
+	})
+	s.gate.Purged(c, p.Queue, len(q.Topic.Partitions), err)
+	return sumPurged(each, before), classify(err, Unavailable)
+}
+
+// sumPurged adds up what the leaders have removed. If one of them has not counted, it returns the count from before the purge.
+func sumPurged(each []queuewire.Purged, before queuewire.Purged) (sum queuewire.Purged) {
+	for _, p := range each {
+		if p.Jobs == queuewire.Uncounted {
+			before.Note = jobs.EstimatedPurge
+			return before
+		}
+		sum.Jobs += p.Jobs
+		sum.Locked += p.Locked
+	}
+	return sum
 }
 
 // eachPartition calls do for all partitions of a queue side by side, and returns the first error.

@@ -116,6 +116,31 @@ func GiveUp(partition *kmsg.Tags, last int64) {
 	partition.Set(tagGiveUp, binary.BigEndian.AppendUint64(nil, uint64(last)))
 }
 
+// tagDiscarded is a tag of a partition in an AlterShareGroupOffsets response: int64.
+const tagDiscarded = 10000
+
+// Uncounted stands for the number of discarded records if the broker is of an earlier release, which does not report it.
+const Uncounted = -1
+
+// SpanResult is the result of a change to neighbouring records.
+type SpanResult struct {
+	Discarded int64 // for GiveUp: how many records were discarded, or Uncounted
+	Err       error
+}
+
+// SetDiscarded adds to a response how many records GiveUp has discarded.
+func SetDiscarded(partition *kmsg.Tags, records int64) {
+	partition.Set(tagDiscarded, binary.BigEndian.AppendUint64(nil, uint64(records)))
+}
+
+// Discarded returns what SetDiscarded has set, or Uncounted.
+func Discarded(partition *kmsg.Tags) int64 {
+	if value := TagValue(partition, tagDiscarded); len(value) == 8 {
+		return int64(binary.BigEndian.Uint64(value))
+	}
+	return Uncounted
+}
+
 // BringBack makes an AlterShareGroupOffsets request redeliver the finished records from StartOffset
 // to last, however they were finished. Other groups are not affected. The error OFFSET_OUT_OF_RANGE
 // says that the log no longer has them. This is allowed while the group has members.

@@ -111,5 +111,5 @@ type Purge struct {
 type Purged struct {
 	Jobs   int64  `json:"jobs"`
 	Locked int64  `json:"locked"`         // these stay with their workers
-	Note   string `json:"note,omitempty"` // what a purge of dead letters could not reach
+	Note   string `json:"note,omitempty"` // what a purge of dead letters could not reach, or that the count is an estimate
 }

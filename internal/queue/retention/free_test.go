@@ -47,7 +47,9 @@ func newFreeingRig(t *testing.T) *freeingRig {
 	_, err := rig.Groups.CoordinatorOf(t.Context(), "workers")
 	must(t, err)
 	r.rewind(0)
-	must(t, s.Purge(t.Context(), r.key, 1, 3))
+	if _, err := s.Purge(t.Context(), r.key, 1, 3); err != nil {
+		t.Fatal(err)
+	}
 	eventually(t, "all coordinators answer, and the hold of the rewind has ended", func() bool {
 		s.Refresh()
 		return s.known.Load().complete && s.Image().QueuesComplete() && len(s.storedHolds()) == 0

@@ -23,7 +23,7 @@ type Service interface {
 	Image() *cluster.Image
 	Commit(context.Context, *catalog.Plan) error
 	Partition(group string, t *cluster.Topic, number int32) (*sharehub.Partition, error)
-	Purge(ctx context.Context, k share.Key, first, last int64) error
+	Purge(ctx context.Context, k share.Key, first, last int64) (queuewire.Purged, error)
 	Redrive(ctx context.Context, k share.Key, first, last int64, delay time.Duration) error
 }
 

@@ -166,14 +166,6 @@ func timeAt(l Log, offset int64) time.Time {
 	return time.UnixMilli(h.RecordTimestamp(&record.Record{}))
 }
 
-// GiveUp finishes the records from first to last that are not locked, including delayed ones. It
-// returns when that is stored.
-func (p *Partition) GiveUp(ctx context.Context, first, last int64) error {
-	return p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
-		return s.Discard(p.hub.now(), first, min(last, p.log.HighWatermark()-1), token)
-	})
-}
-
 // BringBack makes the finished records from first to last available again after the delay hold
 // (share.Partition.BringBack). It returns when that is stored. If the log does not have all of
 // them, the error is OFFSET_OUT_OF_RANGE.

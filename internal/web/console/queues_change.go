@@ -110,10 +110,15 @@ func (r *request) purgeQueue() error {
 	if err := admin.SameTopics(r.ctx, r.admin, r.get("topic-id"), q.Topic); err != nil {
 		return err
 	}
-	if err := jobs.PurgeBefore(r.ctx, r.cluster(), q.Queue, ends); err != nil {
+	removed, err := jobs.PurgeBefore(r.ctx, r.cluster(), q.Queue, ends)
+	if err != nil {
 		return err
 	}
-	return r.done(fmt.Sprintf("Queue %s is purged.", q.Title()), "")
+	text := fmt.Sprintf("Queue %s is purged.", q.Title())
+	if removed != queuewire.Uncounted {
+		text += fmt.Sprintf(" %s removed.", units.Plural(removed, "job"))
+	}
+	return r.done(text, "")
 }
 
 // queueSetting is a config of a queue.

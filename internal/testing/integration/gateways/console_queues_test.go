@@ -251,7 +251,7 @@ func TestActionsOnSomeAndAllThatMatch(t *testing.T) {
 
 	question := b.get(q.path("/queue/purge")).want(200, "Purge 110 jobs from queue actions?")
 	q.publish(1)
-	b.agree(question).want(200, "is purged")
+	b.agree(question).want(200, "is purged", "110 jobs removed.")
 	q.wantReady(1)
 	neighbour.wantReady(129)
 }

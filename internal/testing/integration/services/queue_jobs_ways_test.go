@@ -54,7 +54,7 @@ func (w watched) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, error) {
 	return w.Cluster.Read(ctx, f)
 }
 
-func (w watched) Change(ctx context.Context, q jobs.Queue, spans []jobs.Span, how jobs.How) ([]error, error) {
+func (w watched) Change(ctx context.Context, q jobs.Queue, spans []jobs.Span, how jobs.How) ([]queuewire.SpanResult, error) {
 	if len(spans) > 0 {
 		if err := w.before("change"); err != nil {
 			return nil, err

@@ -174,6 +174,10 @@ func (ch *channel) purgeQueue(a *frame.Args) error {
 func (ch *channel) deleteQueue(a *frame.Args) error {
 	c := ch.c
 	_, queue, bits := a.Uint16(), nameArgument(a), a.Bits()
+	// RabbitMQ sends queue.delete-ok before it cancels the channel's consumers. A program that closes its
+	// channel or connection at the cancel would otherwise never get the response.
+	sendCancels := c.holdCancels()
+	defer sendCancels()
 	return ch.counted(a, queue, frame.QueueDeleteOk, bits[2], func(name route.Name) (int64, error) {
 		return c.g.deleteQueue(c.ctx, c.caller, c, name, bits[0], bits[1])
 	})

@@ -64,6 +64,9 @@ type conn struct {
 		failure error
 		flying  int  // bytes of published messages that are not stored yet
 		blocked bool // a disk is full
+
+		holdsCancels bool        // see conn.holdCancels
+		heldCancels  []*consumer // ended meanwhile
 	}
 }
 

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -42,6 +43,7 @@ type consumer struct {
 
 	started, ended bool
 	lacksMemory    bool
+	endMemoryWait  context.CancelFunc // set while it waits for the memory to prefetch a message
 	unacked        int
 	lastTag        uint64    // of its last delivery
 	nextTurn       time.Time // until then the reader does not wait for its queue, which had nothing
@@ -83,8 +85,37 @@ func (k *consumer) end(tell bool) {
 		return
 	}
 	delete(ch.shared.consumers, k.tag)
-	if c.g.metrics.consumers.Add(-1); tell && c.tellCancel && !ch.shared.stopped {
+	c.g.metrics.consumers.Add(-1)
+	switch {
+	case !tell || !c.tellCancel:
+	case c.mu.holdsCancels:
+		c.mu.heldCancels = append(c.mu.heldCancels, k)
+	default:
+		k.sendCancel()
+	}
+}
+
+// sendCancel sends basic.cancel, unless the channel is closing. The caller holds conn.mu.
+func (k *consumer) sendCancel() {
+	ch, c := k.channel, k.channel.c
+	if !ch.shared.stopped {
 		c.put(frame.Begin(c.buffer(), ch.id, frame.BasicCancel).Short(k.tag).Bits(true).End())
+	}
+}
+
+// holdCancels delays the basic.cancel of the connection's consumers until send is called.
+func (c *conn) holdCancels() (send func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.holdsCancels = true
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for _, k := range c.mu.heldCancels {
+			k.sendCancel()
+		}
+		c.mu.holdsCancels = false
+		c.mu.heldCancels = nil
 	}
 }
 
@@ -165,12 +196,16 @@ func (ch *channel) sendMessage(w frame.Writer, q *Queue, j *job) {
 		counted.SetHeaders(Table{"x-delivery-count": int64(j.deliveries - 1)})
 		m = &counted
 	}
-	before := len(ch.c.mu.out)
-	ch.c.put(frame.AppendContent(w.End(), ch.id, &m.Properties, m.Body, ch.c.frameMax))
-	if q.Exclusive {
-		ch.c.mu.fromMemory += len(ch.c.mu.out) - before
+	c := ch.c
+	before := c.mu.waiting()
+	c.put(frame.AppendHeader(w.End(), ch.id, &m.Properties, len(m.Body)))
+	for part := range slices.Chunk(m.Body, c.frameMax-frame.Overhead) {
+		c.put(frame.AppendBody(c.buffer(), ch.id, part))
 	}
-	ch.c.g.metrics.delivered.Add(1)
+	if q.Exclusive {
+		c.mu.fromMemory += c.mu.waiting() - before
+	}
+	c.g.metrics.delivered.Add(1)
 }
 
 // roster is the consumers of one queue on this node. The lock of its source guards it.

@@ -14,16 +14,22 @@ const (
 	fullBacklog = 4 << 20
 )
 
+// pieceBytes is the size at which the output continues in a new buffer. Each buffer is freed when it is written,
+// so a client that stops reading in the middle of a large message holds only the rest of that message.
+const pieceBytes = 256 << 10
+
 // maxBacklog returns the backlog above which the connection is not read.
 func (c *conn) maxBacklog() int { return 2*fullBacklog + c.g.batchLimit() + headersRoom }
 
 // output is what is to be written to a connection.
 type output struct {
+	pieces     [][]byte // full buffers, which are written before out
+	inPieces   int      // their bytes
 	out        []byte
 	claims     claims
 	awaitWrite []*consumer // they lack memory until the next write has ended
 	writing    int         // bytes that the writer has
-	fromMemory int         // bytes of out and writing that are messages of queues in memory
+	fromMemory int         // bytes of the backlog that are messages of queues in memory
 	active     bool        // the writer runs
 	ended      bool        // nothing more is written
 	wrote      bool        // since the last heartbeat was due
@@ -32,7 +38,19 @@ type output struct {
 	heartbeat  *time.Timer
 }
 
-func (o *output) backlog() int { return len(o.out) + o.writing }
+// waiting returns the bytes that the writer does not have yet.
+func (o *output) waiting() int { return o.inPieces + len(o.out) }
+
+func (o *output) backlog() int { return o.waiting() + o.writing }
+
+// endPiece moves out to the full buffers.
+func (o *output) endPiece() {
+	if len(o.out) > 0 {
+		o.pieces = append(o.pieces, o.out)
+		o.inPieces += len(o.out)
+		o.out = nil
+	}
+}
 
 // buffers has those of connections with nothing to write.
 var buffers sync.Pool
@@ -51,7 +69,12 @@ func (c *conn) put(b []byte) {
 	if c.mu.ended {
 		return
 	}
-	if c.mu.out, c.mu.wrote = b, true; !c.mu.active {
+	c.mu.out = b
+	c.mu.wrote = true
+	if len(b) >= pieceBytes {
+		c.mu.endPiece()
+	}
+	if !c.mu.active {
 		c.mu.active = true
 		c.writers.Go(c.write)
 	}
@@ -71,17 +94,15 @@ func (c *conn) send(w frame.Writer) {
 // write writes until nothing is left. What arrives during one write goes with the next.
 func (c *conn) write() {
 	c.mu.Lock()
-	for len(c.mu.out) > 0 {
-		b, fromMemory := c.mu.out, c.mu.fromMemory
-		c.mu.out, c.mu.writing = nil, len(b)
+	for c.mu.waiting() > 0 {
+		c.mu.endPiece()
+		pieces, bytes := c.mu.takePieces()
+		c.mu.writing = bytes
+		fromMemory := c.mu.fromMemory
 		room := c.mu.claims
 		c.mu.claims = claims{}
 		c.mu.Unlock()
-		_, err := c.nc.Write(b)
-		room.release()
-		if b = b[:0]; cap(b) <= fullBacklog {
-			buffers.Put(&b)
-		}
+		err := c.writePieces(pieces, bytes, room)
 		if signal(c.progress); err != nil {
 			c.cut()
 		}
@@ -89,6 +110,7 @@ func (c *conn) write() {
 		c.mu.fromMemory -= fromMemory
 		if c.mu.writing = 0; err != nil {
 			c.mu.out, c.mu.ended = nil, true
+			c.mu.takePieces()
 			c.mu.claims.release()
 		}
 		for _, k := range c.mu.awaitWrite {
@@ -100,6 +122,31 @@ func (c *conn) write() {
 	c.mu.active = false
 	c.mu.Unlock()
 	signal(c.progress)
+}
+
+// takePieces removes the full buffers from the output.
+func (o *output) takePieces() (pieces [][]byte, bytes int) {
+	pieces, bytes = o.pieces, o.inPieces
+	o.pieces, o.inPieces = nil, 0
+	return pieces, bytes
+}
+
+// writePieces writes buffers with that many bytes in all, and releases their room as it goes.
+func (c *conn) writePieces(pieces [][]byte, bytes int, room claims) error {
+	defer room.release()
+	for i := range pieces {
+		b := pieces[i]
+		pieces[i] = nil
+		if _, err := c.nc.Write(b); err != nil {
+			return err
+		}
+		bytes -= len(b)
+		room.shrinkTo(bytes)
+		if b = b[:0]; cap(b) <= fullBacklog {
+			buffers.Put(&b)
+		}
+	}
+	return nil
 }
 
 // starves reports whether the backlog is above a limit. If so, s is woken after the next write. Stored queues

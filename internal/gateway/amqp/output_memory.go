@@ -10,6 +10,9 @@ import (
 
 // Deliveries have room in the node's memory until they are written. Otherwise thousands of clients
 // that do not read would each hold megabytes. A consumer without room gets no messages, so they go to others.
+//
+// Many clients do not read while they run a job, so a prefetched message can keep its room for as long as that job
+// takes. Therefore the room counts for the message's queue, and prefetches leave a reserve for idle consumers.
 
 const (
 	// freeOutput is how much output needs no room. Most writes are smaller, and take no lock of the node.
@@ -22,7 +25,7 @@ const (
 	keepRoomFor = time.Second
 )
 
-// claims is the room of output.out.
+// claims is the room of output that is not written yet.
 type claims struct {
 	all   []*budget.Claim
 	bytes int
@@ -33,10 +36,21 @@ func (c *claims) add(claim *budget.Claim) {
 	c.bytes += int(claim.Bytes())
 }
 
-func (c *claims) release() {
-	for _, claim := range c.all {
-		claim.Release()
+// shrinkTo releases the room beyond that many bytes, the oldest first.
+func (c *claims) shrinkTo(bytes int) {
+	for c.bytes > bytes {
+		oldest := c.all[0]
+		freed := min(oldest.Bytes(), int64(c.bytes-bytes))
+		oldest.Try(oldest.Bytes() - freed)
+		c.bytes -= int(freed)
+		if oldest.Bytes() == 0 {
+			c.all = c.all[1:]
+		}
 	}
+}
+
+func (c *claims) release() {
+	c.shrinkTo(0)
 	*c = claims{}
 }
 
@@ -52,12 +66,13 @@ func (g *Gateway) deliveryBacklog() int {
 // hasMemory takes room for a message. If there is none, the consumer's source is woken when there is. The caller holds conn.mu.
 func (k *consumer) hasMemory(size int) bool {
 	c := k.channel.c
-	lacking := len(c.mu.out) + size - freeOutput - c.mu.claims.bytes
+	lacking := c.mu.waiting() + size - freeOutput - c.mu.claims.bytes
 	if lacking <= 0 {
 		return true
 	}
 	bytes := int64(max(lacking, leastClaim))
-	claim := c.g.queues.Memory.Deliveries.Claim(budget.Owner{User: c.caller.Principal.Name, Part: c.caller.Address.String()})
+	owner := budget.Owner{User: c.caller.Principal.Name, Part: k.queue.VirtualHost + "/" + k.queue.Name, Prefetch: !k.isIdle()}
+	claim := c.g.queues.Memory.Deliveries.Claim(owner)
 	if claim.Try(bytes) {
 		c.mu.claims.add(claim)
 		return true
@@ -68,18 +83,37 @@ func (k *consumer) hasMemory(size int) bool {
 		c.mu.starve(k.source)
 		return false
 	}
-	c.claimers.Go(func() { k.awaitMemory(claim, bytes) })
+	waiting, end := context.WithCancel(c.ctx)
+	if owner.Prefetch {
+		k.endMemoryWait = end
+	}
+	c.claimers.Go(func() {
+		defer end()
+		k.awaitMemory(waiting, claim, bytes)
+	})
 	return false
 }
 
-func (k *consumer) awaitMemory(claim *budget.Claim, bytes int64) {
+// isIdle reports whether the consumer is known to have no job. The caller holds conn.mu.
+func (k *consumer) isIdle() bool { return !k.noAck && k.unacked == 0 }
+
+// endPrefetchWait lets a consumer that has become idle ask again, because it may now use the reserve. The caller holds conn.mu.
+func (k *consumer) endPrefetchWait() {
+	if k.endMemoryWait != nil && k.isIdle() {
+		k.endMemoryWait()
+	}
+}
+
+// awaitMemory wakes the consumer's source when the claim has its room, or when waiting ends.
+func (k *consumer) awaitMemory(waiting context.Context, claim *budget.Claim, bytes int64) {
 	c := k.channel.c
-	for waits, granted := 0, false; !granted; waits++ {
+	granted := false
+	for waits := 0; !granted && waiting.Err() == nil; waits++ {
 		if waits == 1 {
 			c.g.log.Warn("a consumer of AMQP gets no messages, because the node's memory for them is held by clients that do not read; "+
 				"give those a smaller prefetch, or raise gateways.max.bytes", "queue", k.queue.Name, "user", c.user)
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, roomWithin)
+		ctx, cancel := context.WithTimeout(waiting, roomWithin)
 		granted = claim.Wait(bytes, ctx.Done())
 		cancel()
 		if c.ctx.Err() != nil || k.hasEnded() {
@@ -89,13 +123,19 @@ func (k *consumer) awaitMemory(claim *budget.Claim, bytes int64) {
 	}
 	c.mu.Lock()
 	k.lacksMemory = false
-	c.mu.claims.add(claim)
+	k.endMemoryWait = nil
+	if granted {
+		c.mu.claims.add(claim)
+	}
 	c.mu.Unlock()
 	k.source.wake()
+	if !granted {
+		return
+	}
 	wait.For(c.ctx, keepRoomFor)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.mu.out) == 0 { // otherwise the writer does it
+	if c.mu.waiting() == 0 { // otherwise the writer does it
 		c.mu.claims.release()
 	}
 }

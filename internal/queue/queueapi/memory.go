@@ -28,7 +28,7 @@ type Memory struct {
 	pages      *budget.Fair   // pages of streams, by user and topic
 	Answers    *budget.Fair   // searches, lists and large takes, until their answers are written
 	keptJobs   *budget.Budget // jobs that wait for room in Answers
-	Deliveries *budget.Fair   // messages for consumers of AMQP, until they are written; by connection
+	Deliveries *budget.Fair   // messages for consumers of AMQP, until they are written; by queue
 	Leaving    int64          // the limit for these, together with exclusive queues and direct replies of AMQP
 
 	largeBatches *budget.Budget // one turn: see Decoder

@@ -3,6 +3,7 @@ package frame
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Greeting is what a client sends first.
@@ -58,14 +59,25 @@ func AppendHeartbeat(b []byte) []byte { return begin(b, TypeHeartbeat, 0).End() 
 
 // AppendContent appends the header and the body frames of a message.
 func AppendContent(b []byte, channel uint16, p *Properties, body []byte, frameMax int) []byte {
-	w := begin(b, TypeHeader, channel).Uint16(BasicPublish.Class()).Uint16(0).Uint64(uint64(len(body)))
-	w.b = p.Append(w.b)
-	for b = w.End(); len(body) > 0; b = w.End() {
-		n := min(len(body), frameMax-Overhead)
-		w = begin(b, TypeBody, channel)
-		w.b, body = append(w.b, body[:n]...), body[n:]
+	b = AppendHeader(b, channel, p, len(body))
+	for part := range slices.Chunk(body, frameMax-Overhead) {
+		b = AppendBody(b, channel, part)
 	}
 	return b
+}
+
+// AppendHeader appends the first frame of a message's content.
+func AppendHeader(b []byte, channel uint16, p *Properties, bodyBytes int) []byte {
+	w := begin(b, TypeHeader, channel).Uint16(BasicPublish.Class()).Uint16(0).Uint64(uint64(bodyBytes))
+	w.b = p.Append(w.b)
+	return w.End()
+}
+
+// AppendBody appends one frame with a part of a message's body.
+func AppendBody(b []byte, channel uint16, part []byte) []byte {
+	w := begin(b, TypeBody, channel)
+	w.b = append(w.b, part...)
+	return w.End()
 }
 
 // Writer appends one frame. Each method returns the Writer to go on with.

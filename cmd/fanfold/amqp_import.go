@@ -51,6 +51,7 @@ as permissions and shovels, is listed as skipped, with what to do about it.
 A policy replaces the one with its name. No queue, exchange or user is replaced or
 deleted, so you can run it again. An entry fails if it exists with other settings,
 or if you lack a right. The others are still declared, and the exit status is 1.
+An existing virtual host keeps its description and tags.
 
 A policy can remove waiting jobs. Its line says how many, also in a dry run.`,
 		Example: `  rabbitmqctl export_definitions definitions.json   # on the old broker

@@ -120,7 +120,7 @@ func servesMethod(t *testing.T, at gatewayPorts, name string) bool {
 
 var (
 	wildcard = regexp.MustCompile(`\*|\{\w+\}`)
-	noRoute  = regexp.MustCompile(`(?i)no such page|no such path|does not have this call|404 page not found`)
+	noRoute  = regexp.MustCompile(`(?i)no such page|no such path|404 page not found`)
 )
 
 // servesRoute calls a route without parameters. A route that misses them, or the thing that they name, is served.
@@ -138,7 +138,7 @@ func servesRoute(t *testing.T, at gatewayPorts, route string) bool {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusNotFound { // the body may be a stream without an end
-		return resp.StatusCode != http.StatusMethodNotAllowed
+		return resp.StatusCode != http.StatusMethodNotAllowed && resp.StatusCode != http.StatusNotImplemented
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {

@@ -40,13 +40,35 @@ type ImportedEntry struct {
 // Import declares RabbitMQ's definitions, and passes each result to done. It does not check all entries first: those
 // that the broker takes are declared. After an error it can be run again.
 func (d Declarer) Import(ctx context.Context, plan *rabbitdefs.Plan, dryRun bool, done func(ImportedEntry)) error {
-	return d.walk(ctx, declared.FromRabbitMQ(plan), dryRun, func(a Applied) {
-		if a.Kind == declared.KindVirtualHost && a.Result == declared.Changed { // an import says that only of policies
-			a.Result = declared.Exists
-		}
+	return Declarer(d.importEntry).walk(ctx, declared.FromRabbitMQ(plan), dryRun, func(a Applied) {
 		a.Kind = strings.TrimPrefix(a.Kind, "amqp ")
 		done(ImportedEntry{a.Ref, a.Result, cmp.Or(a.Detail, strings.Join(a.Risks, "; "))})
 	})
+}
+
+// importEntry declares an entry, but leaves the description and the tags of an existing virtual host alone. Its
+// default queue type does follow the file, because the declarations of the migrated programs depend on it.
+func (d Declarer) importEntry(ctx context.Context, e declared.Entry, m declared.Mode) (declared.Outcome, error) {
+	v, isHost := e.Thing.(*declared.VirtualHost)
+	if !isHost {
+		return d(ctx, e, m)
+	}
+	bare := declared.EntryOf(&declared.VirtualHost{Name: v.Name, QueueType: v.QueueType})
+	o, err := d(ctx, bare, declared.Mode{DryRun: true})
+	switch {
+	case err != nil:
+		return o, err
+	case o.Result == declared.Created:
+		return d(ctx, e, m)
+	}
+	o, err = d(ctx, bare, m)
+	switch {
+	case o.Result == declared.Changed:
+		o.Detail = "its default_queue_type becomes " + v.QueueType
+	case o.Result == declared.Exists && (v.Description != "" || len(v.Tags) > 0):
+		o.Detail = "it keeps its description and tags"
+	}
+	return o, err
 }
 
 // OverHTTP returns the Declarer of `fanfold amqp import`, which reaches only a node's HTTP port. It deletes nothing.
@@ -164,7 +186,18 @@ func (e amqpEntry) virtualHost(ctx context.Context, v *declared.VirtualHost) (de
 	if len(v.Tags) > 0 {
 		body["tags"] = v.Tags
 	}
-	return e.send(ctx, http.MethodPut, body, "vhosts", v.Name)
+	var has struct {
+		QueueType string `json:"default_queue_type"`
+	}
+	found, err := peek(ctx, e.AMQP, &has, "vhosts", v.Name)
+	if err != nil {
+		return declared.Outcome{}, err
+	}
+	o, err := e.send(ctx, http.MethodPut, body, "vhosts", v.Name)
+	if found && v.QueueType != "" {
+		o.Compare("default_queue_type", cmp.Or(has.QueueType, "classic"), v.QueueType)
+	}
+	return o, err
 }
 
 func (e amqpEntry) object(ctx context.Context, list string, o rabbitdefs.Object) (declared.Outcome, error) {

@@ -8,10 +8,12 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Connection is a client that has logged in. Nodes send it to each other as JSON.
@@ -105,6 +107,30 @@ func (g *Gateway) CloseConnection(ctx context.Context, c queueapi.Caller, name, 
 	return nil
 }
 
+// closedTogether is how many connections of a user are closed at a time.
+const closedTogether = 16
+
+// CloseConnectionsOf is CloseConnection for all connections of a user, who need not have any. If a node does not
+// respond, it closes those on the other nodes, and returns an error.
+func (g *Gateway) CloseConnectionsOf(ctx context.Context, c queueapi.Caller, user, reason string) error {
+	if err := g.queues.Allow(c, alterCluster); err != nil {
+		return translate(err)
+	}
+	all, unlisted := g.askConnections(ctx, connectionsQuestion{})
+	all = slices.DeleteFunc(all, func(d Connection) bool { return d.User != user })
+	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	defer cancel()
+	// Each is closed by its name, because nodes of earlier releases know no other way.
+	failures := wait.Each(all, closedTogether, func(d Connection) error {
+		closed, err := g.askConnectionsAt(ctx, d.Node, connectionsQuestion{closing: d.Name, reason: shortText(reason)})
+		if len(closed) > 0 {
+			g.queues.Audit(c, queueapi.Change{Key: "amqp/connection/" + d.Name, Remove: true})
+		}
+		return err
+	})
+	return cmp.Or(unlisted, cmp.Or(failures...))
+}
+
 // connectionsQuestion is the request of peercall.Connections. The zero value asks for all of them.
 type connectionsQuestion struct {
 	closing, reason string // only this one, which is closed
@@ -121,20 +147,28 @@ func (g *Gateway) askConnections(ctx context.Context, q connectionsQuestion) (_ 
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	all := g.connectionsHere(q)
-	request := q.append([]byte{byte(peercall.Connections)})
 	for _, node := range g.queues.OtherNodes() {
-		var more []Connection
-		answer, err := g.queues.AskGateway(ctx, node, request)
-		if err == nil {
-			err = json.Unmarshal(answer, &more)
-		}
-		if err != nil && failure == nil {
-			failure = errorf(InternalError, "node %d does not tell its connections; try again: %v", node, err)
-		}
+		more, err := g.askConnectionsAt(ctx, node, q)
+		failure = cmp.Or(failure, err)
 		all = append(all, more...)
 	}
 	slices.SortFunc(all, func(a, b Connection) int { return cmp.Compare(a.Name, b.Name) })
 	return all, failure
+}
+
+// askConnectionsAt calls connectionsHere on one node.
+func (g *Gateway) askConnectionsAt(ctx context.Context, node int32, q connectionsQuestion) (found []Connection, _ error) {
+	if node == g.node {
+		return g.connectionsHere(q), nil
+	}
+	answer, err := g.queues.AskGateway(ctx, node, q.append([]byte{byte(peercall.Connections)}))
+	if err == nil {
+		err = json.Unmarshal(answer, &found)
+	}
+	if err != nil {
+		return nil, errorf(InternalError, "node %d does not tell its connections; try again: %v", node, err)
+	}
+	return found, nil
 }
 
 func (g *Gateway) answerConnections(r *binread.Reader) (answer []byte) {
@@ -155,12 +189,16 @@ func (g *Gateway) connectionsHere(q connectionsQuestion) (all []Connection) {
 	conns := slices.Collect(maps.Keys(g.mu.conns))
 	g.mu.Unlock()
 	room := listedProperties
+	name := cmp.Or(q.closing, q.only)
+	// A name begins with the client's address, which is much cheaper to compare than a description.
+	address, _, _ := strings.Cut(name, " -> ")
+	peer, _ := netip.ParseAddrPort(address)
 	for _, c := range conns {
-		if !c.loggedIn.Load() {
+		if !c.loggedIn.Load() || name != "" && c.caller.Address != peer {
 			continue
 		}
 		d := c.describe()
-		if q.closing != "" && !d.hasName(q.closing) || q.only != "" && !d.hasName(q.only) {
+		if name != "" && !d.hasName(name) {
 			continue
 		}
 		if q.closing != "" {

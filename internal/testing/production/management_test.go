@@ -28,6 +28,19 @@ func closeOwnConnection(c *caller) error {
 	return c.answered("connection.close", fmt.Sprint(<-closed), nil, []string{"320"})
 }
 
+// closeConnectionsOfUser closes the connection of the step connected by its user, at the first node.
+func closeConnectionsOfUser(c *caller) error {
+	closed := c.channel.NotifyClose(make(chan *amqp.Error, 1))
+	path := "/api/connections/username/" + c.user
+	if err := everywhere(api("GET "+path, "", ownConnection(c)))(c); err != nil {
+		return err
+	}
+	if err := c.via(c.nodes[0].ports, api("DELETE "+path, "")); err != nil {
+		return err
+	}
+	return c.answered("connection.close", fmt.Sprint(<-closed), nil, []string{"320"})
+}
+
 // readOwnConnection reads the connection of the step connected by its name, at all nodes.
 func readOwnConnection(c *caller) error {
 	const name = "{from}%20-%3E%20{to}"
@@ -149,6 +162,7 @@ var managementRows = []row{
 		api("GET /api/federation-links/%2F", ""), api("GET /api/shovels/%2F", ""),
 	}},
 	{"GET connections, DELETE connections/*", "alter cluster", nil, steps{connected(closeOwnConnection)}},
+	{"GET connections/username/*, DELETE connections/username/* (unreleased)", "alter cluster", nil, steps{connected(closeConnectionsOfUser)}},
 	{"GET whoami, GET feature-flags, GET parameters, GET vhost-limits", "", nil, steps{
 		api("GET /api/whoami", "", "name"), api("GET /api/feature-flags", "", "stream_queue"), api("GET /api/parameters", ""), api("GET /api/vhost-limits", ""),
 		fails(api("GET /api/connections", ""), "forbidden"), fails(api("GET /api/users", ""), "forbidden"), fails(api("GET /api/policies", ""), "forbidden"),

@@ -117,7 +117,23 @@ func (r *request) channel() error {
 	return refuse(http.StatusNotFound, "the connection has no such channel")
 }
 
+func (r *request) connectionsOfUser() error {
+	all, err := r.amqp.ListConnections(r.http.Context(), r.caller)
+	if err != nil {
+		return err
+	}
+	all = slices.DeleteFunc(all, func(c amqp.Connection) bool { return c.User != r.names[0] })
+	return answerList(r, all, func(c amqp.Connection) string { return c.Name }, each(showConnection))
+}
+
 func (r *request) closeConnection() error {
-	reason := cmp.Or(r.http.Header.Get("X-Reason"), "closed by an operator")
-	return r.done(r.amqp.CloseConnection(r.http.Context(), r.caller, r.names[0], reason))
+	return r.done(r.amqp.CloseConnection(r.http.Context(), r.caller, r.names[0], r.closeReason()))
+}
+
+func (r *request) closeConnectionsOfUser() error {
+	return r.done(r.amqp.CloseConnectionsOf(r.http.Context(), r.caller, r.names[0], r.closeReason()))
+}
+
+func (r *request) closeReason() string {
+	return cmp.Or(r.http.Header.Get("X-Reason"), "closed by an operator")
 }

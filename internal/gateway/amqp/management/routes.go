@@ -104,6 +104,8 @@ var routes = []route{
 	{"GET", "cluster-name", ofStats, (*request).clusterName},
 	{"GET", "connections", ofList, (*request).connections},
 	{"GET", "vhosts/*/connections", ofList, (*request).connections},
+	{"GET", "connections/username/*", ofList, (*request).connectionsOfUser},
+	{"DELETE", "connections/username/*", nil, (*request).closeConnectionsOfUser},
 	{"GET", "connections/*", ofStats, (*request).connection},
 	{"GET", "connections/*/channels", ofList, (*request).channelsOfConnection},
 	{"DELETE", "connections/*", nil, (*request).closeConnection},
@@ -134,12 +136,23 @@ var routes = []route{
 	{"GET", "health/checks/protocol-listener/*", nil, check((*request).listensForProtocol)},
 }
 
-// lacking says why calls that begin so are missing. The status is 400, because rabbitmqadmin shows no reason for 404.
-var lacking = map[string]error{
-	"permissions":  errPermissions,
-	"parameters":   refuse(http.StatusBadRequest, "Fanfold has no shovels, federation or other parameters; a RabbitMQ can run a shovel with Fanfold at either end"),
-	"vhost-limits": refuse(http.StatusBadRequest, "virtual hosts have no limits; give their users quotas (fanfold quota --help)"),
+// lacking has the advice for the missing calls whose paths begin with that part.
+var lacking = map[string]string{
+	"permissions":       aclAdvice,
+	"topic-permissions": aclAdvice,
+	"parameters":        "it has no shovels, federation or other parameters, but a RabbitMQ can run a shovel with Fanfold at either end",
+	"vhost-limits":      "virtual hosts have no limits, so give their users quotas (fanfold quota --help)",
+	"user-limits":       "give users quotas instead (fanfold quota --help)",
 }
+
+// lookalikes has the advice for the missing calls whose paths match one of the routes.
+var lookalikes = map[string]string{
+	"GET users/without-permissions": aclAdvice,
+	"POST users/bulk-delete":        "delete the users one by one",
+	"PUT cluster-name":              "a cluster cannot be renamed",
+}
+
+const aclAdvice = "users are limited by ACLs (fanfold acl --help)"
 
 // Config is what the API needs beside the gateway.
 type Config struct {
@@ -178,7 +191,6 @@ type request struct {
 	caller   queueapi.Caller
 	names    []string // from the path
 	query    url.Values
-	routed   bool // the API has this call
 	answered bool
 	room     *budget.Claim // of a list; otherwise nil
 }
@@ -192,7 +204,7 @@ func (a *api) ServeHTTP(w http.ResponseWriter, from *http.Request) {
 
 func (r *request) serve() (err error) {
 	if !r.amqp.Serving() {
-		return refuse(http.StatusNotFound, "AMQP is off on this node, and so is this API; start the node with --amqp")
+		return refuse(http.StatusNotImplemented, "AMQP is off on this node, and so is this API; start the node with --amqp")
 	}
 	// RabbitMQ's tools log in as guest unless they are told otherwise. That counts as no login, as it does by AMQP.
 	if user, password, _ := r.http.BasicAuth(); user == "guest" && password == "guest" && r.Anonymous != gateway.Nobody {
@@ -246,27 +258,35 @@ func (r *request) inTurn(places chan struct{}, do func() error) error {
 // slashes that Flower puts at the end for the default virtual host.
 func (r *request) route() (*route, error) {
 	parts := strings.Split(strings.TrimRight(r.http.URL.EscapedPath(), "/"), "/")
+	parts = parts[min(2, len(parts)):]
+	if why := lookalikes[r.http.Method+" "+strings.Join(parts, "/")]; why != "" {
+		return nil, notImplemented(why)
+	}
 	var allowed []string
 	for i := range routes {
-		names, ok := match(routes[i].path, parts[min(2, len(parts)):])
+		names, ok := match(routes[i].path, parts)
 		switch {
 		case !ok:
 		case routes[i].method == r.http.Method:
 			r.names = names
-			r.routed = true
 			return &routes[i], nil
 		default:
 			allowed = append(allowed, routes[i].method)
 		}
 	}
-	if len(parts) > 2 && lacking[parts[2]] != nil {
-		return nil, lacking[parts[2]]
+	if len(parts) > 0 && lacking[parts[0]] != "" {
+		return nil, notImplemented(lacking[parts[0]])
 	}
 	if allowed != nil {
 		r.w.Header().Set("Allow", strings.Join(allowed, ", "))
 		return nil, refuse(http.StatusMethodNotAllowed, "Fanfold takes only %s at this path", strings.Join(allowed, " and "))
 	}
-	return nil, refuse(http.StatusNotFound, "Fanfold does not have this call of RabbitMQ's API; in a path, write the default virtual host as %%2F")
+	return nil, notImplemented("in a path, write the default virtual host as %2F")
+}
+
+// notImplemented refuses a call that Fanfold lacks. The status is not 404, because clients take that for the success of a DELETE.
+func notImplemented(advice string) error {
+	return refuse(http.StatusNotImplemented, "Fanfold does not have this call of RabbitMQ's API; %s", advice)
 }
 
 func match(pattern string, parts []string) (names []string, ok bool) {
@@ -337,8 +357,8 @@ func (r *request) fail(err error) {
 		r.w.Header().Set("Retry-After", "1")
 	}
 	body := map[string]string{"error": name, "reason": err.Error()}
-	// Programs compare RabbitMQ's reason to learn that a thing is missing. A missing call or API must not pass for that.
-	if status == http.StatusNotFound && r.routed && (r.http.Method == http.MethodGet || r.http.Method == http.MethodDelete) {
+	// Programs compare RabbitMQ's reason to learn that a thing is missing.
+	if status == http.StatusNotFound && (r.http.Method == http.MethodGet || r.http.Method == http.MethodDelete) {
 		body["reason"], body["detail"] = "Not Found", err.Error()
 	}
 	_ = r.answer(status, body) // texts can be encoded

@@ -4,17 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
+
+	rabbit "github.com/rabbitmq/amqp091-go"
 
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
 )
 
 // manage calls the management API of node 1, and checks that the answer has a text.
-func (s simulation) manage(health management.Node, method, path, body, want string) {
+func (s simulation) manage(health management.Node, method, path, body, want string) (status int) {
 	s.t.Helper()
 	n, w := s.Node(1), httptest.NewRecorder()
 	api := management.New(n.Exchanges(), n.Queues(), management.Config{Node: health, Anonymous: gateway.Everybody, Log: slog.New(slog.DiscardHandler)})
@@ -22,6 +25,7 @@ func (s simulation) manage(health management.Node, method, path, body, want stri
 	if !strings.Contains(w.Body.String(), want) {
 		s.t.Errorf("%s: %d %s; want %s", path, w.Code, w.Body, want)
 	}
+	return w.Code
 }
 
 type withFullDisk struct{ management.Node }
@@ -60,5 +64,41 @@ func TestDetailsOfOtherNodes(t *testing.T) {
 		s.cutOff(3)
 		s.pass(20 * time.Second)
 		s.manage(n, "GET", "nodes/3", "", `{"name":"3","running":false,"type":"disc"}`)
+	})
+}
+
+func TestTheConnectionsOfAUserAreClosedOnAllNodes(t *testing.T) {
+	simulate(t, func(s simulation) {
+		n := s.Node(1).Local()
+		closeAll := func(user string, want int) {
+			if status := s.manage(n, "DELETE", "connections/username/"+user, "", ""); status != want {
+				s.t.Fatalf("closing the connections of %s returns %d, want %d", user, status, want)
+			}
+		}
+		connect := func(nodes ...int) (closed []chan *rabbit.Error) {
+			for _, id := range nodes {
+				closed = append(closed, s.at(id).conn.NotifyClose(make(chan *rabbit.Error, 1)))
+			}
+			return closed
+		}
+		wantClosed := func(all []chan *rabbit.Error) {
+			for _, closed := range all {
+				if e := next(s.t, closed); e.Code != rabbit.ConnectionForced {
+					s.t.Errorf("a connection is closed with %v", e)
+				}
+			}
+		}
+
+		all := connect(1, 2, 3, 3)
+		closeAll("other", http.StatusNoContent)
+		s.manage(n, "GET", "connections/username/other", "", "[]")
+		s.manage(n, "GET", "connections/username/guest?page=1", "", `"total_count":4`)
+		closeAll("guest", http.StatusNoContent)
+		wantClosed(all)
+
+		all = connect(1, 2)
+		s.cutOff(3)
+		closeAll("guest", http.StatusServiceUnavailable)
+		wantClosed(all)
 	})
 }

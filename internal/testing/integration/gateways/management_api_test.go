@@ -10,10 +10,14 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 )
 
 // manager is a user who calls RabbitMQ's management API of a node.
@@ -116,7 +120,12 @@ func TestWhatKEDAAndFlowerAsk(t *testing.T) {
 	n.want("GET queues/none", 404, "fanfold amqp vhost create")
 	n.want("GET overview?disable_stats=true", 200, `"rabbitmq_version":"3.13`, `"queues":4`, `"connections":1`, `"queue_totals":{"messages":4`)
 	n.want("GET queues?colour=red", 400, "colour")
-	n.want("GET traces", 404, "does not have this call", `!"reason":"Not Found"`)
+	for _, call := range []string{
+		"GET traces", "DELETE topic-permissions/%2F/ada", "DELETE permissions/%2F/ada", "DELETE parameters/shovel/%2F/s", "DELETE global-parameters/p",
+		"PUT cluster-name", "POST users/bulk-delete", "GET users/without-permissions", "POST queues/%2F/mine/actions",
+	} {
+		n.want(call, 501, `"error":"not_implemented"`, "does not have this call")
+	}
 	n.want("DELETE overview", 405)
 }
 
@@ -207,14 +216,50 @@ func TestAVirtualHostKeepsItsDescription(t *testing.T) {
 	if stored, _ := n.Node.Image().Definition("amqp/about/a"); stored.Value != "{"+about+"}" { // later releases must read this
 		t.Errorf("it is stored as %s", stored.Value)
 	}
-	n.want("PUT vhosts/b", 201)
-	n.want("POST definitions/b "+string(n.want("GET definitions/a", 200)), 200)
+	exported := string(n.want("GET definitions/a", 200))
+	n.want("POST definitions "+strings.ReplaceAll(exported, `"name":"a"`, `"name":"b"`), 200, `"result":"created"`)
 	n.want("GET vhosts/b", 200, about)
 	n.want(`PUT vhosts/b {"tags":[]}`, 204)
 	n.want("GET vhosts/b", 200, `"description":"the shop","tags":[]`)
 	n.want("DELETE vhosts/a", 204)
 	n.want("PUT vhosts/a", 201)
 	n.want("GET vhosts/a", 200, `"description":"","tags":[]`)
+}
+
+func TestAnImportReportsWhatItDoesToAVirtualHost(t *testing.T) {
+	const about = `"description":"live orders","tags":["production"]`
+	ways := map[string]func(n manager, file string) string{
+		"API": func(n manager, file string) string { return string(n.want("POST definitions "+file, 200)) },
+		"command": func(n manager, file string) string {
+			plan, err := rabbitdefs.Read(strings.NewReader(file), "")
+			must(n.t, err)
+			c, err := admin.ConnectAMQP(n.t.Context(), n.url, admin.Security{}, time.Minute)
+			must(n.t, err)
+			defer c.Close()
+			declare, err := apply.OverHTTP(n.t.Context(), c)
+			must(n.t, err)
+			var report []byte
+			must(n.t, declare.Import(n.t.Context(), plan, false, func(e apply.ImportedEntry) {
+				report, err = json.Marshal(e)
+				must(n.t, err)
+			}))
+			return string(report)
+		},
+	}
+	for name, run := range ways {
+		t.Run(name, func(t *testing.T) {
+			n := startManagement(t, nil)
+			n.want("PUT vhosts/prod {"+about+"}", 201)
+			for _, step := range []struct{ queueType, want string }{{"classic", "exists"}, {"quorum", "changed"}, {"quorum", "exists"}} {
+				report := run(n, `{"vhosts":[{"name":"prod","metadata":{"description":"may be wiped","tags":["test"],"default_queue_type":"`+step.queueType+`"}}]}`)
+				if !strings.Contains(report, `"result":"`+step.want+`"`) {
+					t.Errorf("with %s the report is %s; want %s", step.queueType, report, step.want)
+				}
+				n.want("GET vhosts/prod", 200, about)
+			}
+			n.want("GET vhosts/prod", 200, `"default_queue_type":"quorum"`)
+		})
+	}
 }
 
 func TestGuestIsAnonymous(t *testing.T) {
@@ -226,7 +271,7 @@ func TestGuestIsAnonymous(t *testing.T) {
 }
 
 func TestManagementIsOffWithoutAMQP(t *testing.T) {
-	startManagement(t, map[string]string{"amqp.listener": ""}).want("GET overview", 404, "--amqp")
+	startManagement(t, map[string]string{"amqp.listener": ""}).want("GET overview", 501, "--amqp")
 }
 
 func TestManagementNeedsRights(t *testing.T) {
@@ -253,7 +298,8 @@ func TestManagementNeedsRights(t *testing.T) {
 	keda.want("GET overview?disable_stats=true", 200, `"queues":1`)
 	keda.want("DELETE vhosts/hidden", 404)
 	keda.want(`PUT vhosts/%2F {"description":"mine"}`, 403)
-	for _, path := range []string{"connections/any", "connections/any/channels", "channels/any", "vhosts/none/channels", "nodes/9", "nodes/9/memory"} {
+	keda.want("DELETE connections/username/root", 403)
+	for _, path := range []string{"connections/username/root", "connections/any", "connections/any/channels", "channels/any", "vhosts/none/channels", "nodes/9", "nodes/9/memory"} {
 		keda.want("GET "+path, 403)
 	}
 	for _, list := range []string{"vhosts", "exchanges", "bindings"} {

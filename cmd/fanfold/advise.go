@@ -27,6 +27,7 @@ and enough to be done with what waits within 5 minutes.
 The state is the first of these that is the case:
   nobody    records wait, and there is no consumer
   stuck     there are consumers, and none finishes anything
+  stalled   records are ready and consumers are idle, but few are delivered
   poison    records fail again and again
   growing   too few consumers
   old       some record waits for very long

@@ -22,6 +22,8 @@ func newQueueList(a *app) *cobra.Command {
 		Long: `Lists the queues, with how many jobs are ready for a
 worker, locked by one, delayed for later, or blocked by an earlier job with their key
 or by an open transaction, and how old the oldest is that is not finished.
+The status is "stalled" if jobs are ready and workers are idle, but almost nothing
+is delivered; "queue describe" then gives the details.
 A pattern keeps the names that match it: * stands for any text, ? for one
 character, [a-c] for one of a few.`,
 		Example: `  fanfold queue list

@@ -77,6 +77,7 @@ tests:
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="g", type="share", state="growing"}', values: "1x400"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="h", type="share", state="nobody"}', values: "1x400"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="i", type="share", state="stuck"}', values: "1x400"}
+      - {series: 'fanfold_queue_stalled{job="fanfold", instance="a", group="k", topic="t"}', values: "1x400"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="j", type="share", state="idle"}', values: "1x400"}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -103,5 +104,6 @@ tests:
           - {labels: '{alertname="FanfoldTooFewConsumers"}', value: 1}
           - {labels: '{alertname="FanfoldNoConsumers"}', value: 1}
           - {labels: '{alertname="FanfoldConsumersStuck"}', value: 1}
+          - {labels: '{alertname="FanfoldQueueStalled"}', value: 1}
           - {labels: '{alertname="FanfoldTooManyConsumers"}', value: 1}
           - {labels: '{alertname="FanfoldGroupLagUnknown"}', value: 1}

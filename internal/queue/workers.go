@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/register"
 	"github.com/fanfold/fanfold/internal/stall"
 )
@@ -55,17 +56,20 @@ func (s *Service) WorkersWithJobs(ctx context.Context, queues []register.Queue, 
 			}
 		})
 	}
-	roll := register.Roll{Workers: map[register.Queue][]register.Worker{}}
+	roll := register.Roll{Workers: map[register.Queue][]register.Worker{}, Waits: map[register.Queue]map[int32]queuewire.Waits{}}
 	roll.Unheard, _ = s.Unheard(slices.Collect(maps.Keys(answers)))
 	for i, q := range queues {
 		var reports []register.Report
-		for _, answer := range answers {
+		waits := map[int32]queuewire.Waits{}
+		for node, answer := range answers {
 			if r, ok := answer[i]; ok {
 				reports = append(reports, r)
+				waits[node] = r.Waits
 			}
 		}
 		if len(reports) > 0 {
 			roll.Workers[q] = register.Merge(reports)
+			roll.Waits[q] = waits
 		}
 	}
 	return roll
@@ -111,7 +115,7 @@ func (s *Service) reportWorkers(req workersRequest) map[int]register.Report {
 				workers[j].Node = s.node.NodeID()
 			}
 		}
-		if len(r.Workers)+len(r.Earlier)+len(r.Held) > 0 {
+		if len(r.Workers)+len(r.Earlier)+len(r.Held)+r.Waits.ForMemory > 0 {
 			reports[i] = r
 		}
 	}

@@ -214,6 +214,14 @@ groups:
           summary: "The consumers of group {{ $labels.group }} get nowhere ({{ $labels.state }})"
           description: "More of them do not help. See their logs, and: fanfold group advise {{ $labels.group }}"
 
+      - alert: FanfoldQueueStalled
+        expr: max by (job, namespace, group, topic) (fanfold_queue_stalled{job="fanfold"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "Queue {{ $labels.topic }} has ready jobs and idle workers, but delivers almost nothing"
+          description: "More workers will not help. For the cause, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
+
       - alert: FanfoldTooManyConsumers
         expr: max by (job, namespace, group) (fanfold_group_state{job="fanfold", state="idle"}) > 0
         for: 6h

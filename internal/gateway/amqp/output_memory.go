@@ -89,7 +89,7 @@ func (k *consumer) hasMemory(size int) bool {
 	}
 	c.claimers.Go(func() {
 		defer end()
-		k.awaitMemory(waiting, claim, bytes)
+		k.awaitMemory(waiting, claim, bytes, !owner.Prefetch)
 	})
 	return false
 }
@@ -105,8 +105,12 @@ func (k *consumer) endPrefetchWait() {
 }
 
 // awaitMemory wakes the consumer's source when the claim has its room, or when waiting ends.
-func (k *consumer) awaitMemory(waiting context.Context, claim *budget.Claim, bytes int64) {
+func (k *consumer) awaitMemory(waiting context.Context, claim *budget.Claim, bytes int64, idle bool) {
 	c := k.channel.c
+	endReport := func() {}
+	if idle {
+		endReport = c.g.queues.BeginMemoryWait(k.queue.Entry.Key())
+	}
 	granted := false
 	for waits := 0; !granted && waiting.Err() == nil; waits++ {
 		if waits == 1 {
@@ -117,10 +121,12 @@ func (k *consumer) awaitMemory(waiting context.Context, claim *budget.Claim, byt
 		granted = claim.Wait(bytes, ctx.Done())
 		cancel()
 		if c.ctx.Err() != nil || k.hasEnded() {
+			endReport()
 			claim.Release()
 			return
 		}
 	}
+	endReport()
 	c.mu.Lock()
 	k.lacksMemory = false
 	k.endMemoryWait = nil

@@ -204,6 +204,8 @@ type listed struct {
 	Oldest  *int64 `json:"oldest_timestamp"`
 	Warning string `json:"warning,omitempty"`
 	NoTopic bool   `json:"without_topic,omitempty"`
+
+	Stall *queuewire.Stall `json:"stall,omitempty"`
 }
 
 // list names the end of a page by its last queue: topic/group in base64url.
@@ -224,7 +226,7 @@ func (r *request) list() error {
 	}{Queues: make([]listed, len(queues))}
 	for i := range queues {
 		q := &queues[i]
-		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Blocked, q.Oldest, "", q.NoTopic}
+		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall}
 		for _, p := range q.Partitions {
 			if p.Note != "" {
 				page.Queues[i].Warning = p.NotCounted()

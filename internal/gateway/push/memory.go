@@ -53,6 +53,7 @@ func (w *Worker) awaitMemory(ctx context.Context) (jobs int, first *budget.Claim
 	}
 	w.lacksMemory.Store(true)
 	defer w.lacksMemory.Store(false)
+	defer w.Queues.BeginMemoryWait(w.Queue)()
 	if !first.Wait(w.jobCost, ctx.Done()) {
 		return 0, nil
 	}

@@ -3,6 +3,7 @@ package advice
 import (
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
@@ -24,6 +25,8 @@ type Advice struct {
 	Since  time.Time `json:"since"`
 	// Text is the advice as a sentence.
 	Text string `json:"advice"`
+	// Stalls lists the group's stalled queues, whatever its State.
+	Stalls []queuewire.Stall `json:"stalls,omitempty"`
 
 	Arriving  float64 `json:"arriving_per_second"`
 	Processed float64 `json:"processed_per_second"`
@@ -59,6 +62,7 @@ const (
 	Paused   State = "paused"   // somebody has paused the queue
 	Nobody   State = "nobody"   // records wait, and there is no consumer
 	Stuck    State = "stuck"    // there are consumers, and none finishes anything
+	Stalled  State = "stalled"  // records are ready and consumers are idle, but few are delivered
 	Poison   State = "poison"   // records fail again and again
 	Growing  State = "growing"  // too few consumers
 	Old      State = "old"      // a record has waited for very long
@@ -68,7 +72,7 @@ const (
 )
 
 // States are all states.
-var States = []State{Unknown, Paused, Nobody, Stuck, Poison, Growing, Old, Idle, Watching, OK}
+var States = []State{Unknown, Paused, Nobody, Stuck, Stalled, Poison, Growing, Old, Idle, Watching, OK}
 
 // Sample has a group's counts at one moment, and its events since the previous sample.
 type Sample struct {
@@ -109,8 +113,12 @@ type Sample struct {
 	// DeadLetters says that the records are jobs that have failed in another queue. They need no consumer.
 	DeadLetters bool
 	Drain       time.Duration // the target time to clear a backlog; 0: DefaultDrain
-	// Stalled describes a partition whose committed offset stands still while others advance.
-	Stalled string
+	// StuckPartition describes a consumer group's partition whose committed offset does not move while others advance.
+	StuckPartition string
+	// Stalls lists the stalled queues of a share group.
+	Stalls []queuewire.Stall
+	// WorkersIdle is set if a worker has waited for jobs since the previous sample, so that more would not help.
+	WorkersIdle bool
 	// Missing says which data could not be collected. If it is set, only Consumers is valid.
 	Missing   string
 	Uncounted bool // as in Reading

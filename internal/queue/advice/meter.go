@@ -18,6 +18,7 @@ type Reading struct {
 	// Leaders are the nodes that lead partitions of a share group. Nil means that it is a
 	// consumer group.
 	Leaders []LeaderReading
+	Queues  []QueueReading // of a share group
 	Limits  Limits
 	Paused  bool
 	// DeadLetters is as in Sample.
@@ -80,6 +81,8 @@ type Meter struct {
 	consumers map[string]share.Served // the totals of AMQP's consumers, by their ids
 	backlog   bool                    // records were ready
 	single    bool                    // the last consumers allowed only one to be active
+
+	queues map[string]*stallDetector // by topic
 }
 
 type place struct {
@@ -102,6 +105,7 @@ func (m *Meter) Read(r *Reading) Sample {
 	}
 	m.countWorkers(r, &s)
 	if r.Missing != "" {
+		m.readQueues(r, &s)
 		return s // the next complete reading covers this period too
 	}
 	took := r.At.Sub(m.last)
@@ -120,6 +124,7 @@ func (m *Meter) Read(r *Reading) Sample {
 	if r.Leaders != nil {
 		m.readLeaders(r, &s)
 		m.readConsumers(r, &s, took)
+		m.readQueues(r, &s)
 		return s
 	}
 	s.Partitions = len(r.Partitions)
@@ -136,7 +141,7 @@ func (m *Meter) Read(r *Reading) Sample {
 	}
 	s.Served = s.Work.served()
 	if s.Done > 0 {
-		s.Stalled, s.Standing = w.stalled, w.blocked
+		s.StuckPartition, s.Standing = w.stalled, w.blocked
 	}
 	return s
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -39,6 +40,8 @@ func (t *Tracker) judge(a *Advice, s *Sample) {
 	}
 	t.next.state = state
 	switch {
+	case state == Stalled, t.now.state == Stalled: // a stall has a delay of its own
+		t.now = t.next
 	case state == t.now.state, t.now.state == "", t.now.state == Watching, state == OK, state == Idle, s.At.Sub(t.next.since) >= stateAfter:
 		t.now = t.next
 	}
@@ -57,14 +60,18 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Paused, fmt.Sprintf("the queue is paused, but consumers still have %s", units.Plural(s.Locked+s.prefetched, "record"))
 	case s.Paused:
 		return Paused, fmt.Sprintf("the queue is paused, and %s", waits(s.Ready))
+	case still >= stuckFor && len(s.Stalls) > 0: // users' alerts rely on this state
+		return Stuck, describeStall(&s.Stalls[0])
+	case len(s.Stalls) > 0:
+		return Stalled, describeStall(&s.Stalls[0])
 	case s.DeadLetters && s.Consumers == 0 && s.Ready > 0:
 		return OK, fmt.Sprintf("it keeps %s for people to look at", units.Plural(s.Ready, "dead letter"))
 	case s.Consumers == 0 && s.Ready+s.Locked > 0:
 		return Nobody, waits(s.Ready+s.Locked) + ", and there are no consumers"
 	case still >= stuckFor:
 		return Stuck, t.standing(s, still)
-	case s.Stalled != "":
-		return Poison, s.Stalled
+	case s.StuckPartition != "":
+		return Poison, s.StuckPartition
 	case minutes.failed >= manyFailures && minutes.failed >= failureShare*minutes.ended && t.history.failing(failureMinutes) > failureMinutes/2:
 		return Poison, fmt.Sprintf("%.0f of the last %.0f deliveries failed", minutes.failed, minutes.ended)
 	case s.At.Sub(t.began) < watchFor:
@@ -100,6 +107,10 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return OK, comes(a.Arriving) + ", and nothing waits"
 	}
 	return OK, fmt.Sprintf("%s, and the consumers keep up", comes(a.Arriving))
+}
+
+func describeStall(s *queuewire.Stall) string {
+	return fmt.Sprintf("queue %s is stalled: %s", s.Topic, s)
 }
 
 // standing describes consumers that finish nothing.
@@ -173,6 +184,8 @@ func sentence(a *Advice, now State) string {
 		lead = "Keep " + consumers(a.Needed)
 	case now == Paused:
 		return "It does not matter how many consumers there are: " + a.Reason + "."
+	case len(a.Stalls) > 0:
+		return "More consumers would not help: " + a.Reason + "."
 	case now == Stuck:
 		return "See what the consumers do before you start more: " + a.Reason + "."
 	case now == Poison:

@@ -85,7 +85,7 @@ func (t *Tracker) Add(s Sample) Advice {
 		t.decide(&s, rate)
 	}
 	a := Advice{
-		Consumers: s.Consumers + s.Standby, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(), Prefetched: s.prefetched,
+		Consumers: s.Consumers + s.Standby, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(), Prefetched: s.prefetched, Stalls: s.Stalls,
 		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Limited: s.Limited, Oldest: s.Oldest.Seconds(),
 	}
 	if s.Consumers == 0 && s.Ready+s.Locked+s.Limited == 0 && rate == 0 && s.Missing == "" {
@@ -174,6 +174,9 @@ func (t *Tracker) decide(s *Sample, rate float64) {
 		t.wants = t.wants[:0]
 		return
 	}
+	if s.WorkersIdle {
+		t.needed = min(t.needed, max(1, s.Consumers))
+	}
 	if s.Paused || t.holds(s) { // more consumers would not shrink this backlog
 		t.wants = t.wants[:0]
 		return
@@ -242,7 +245,7 @@ func (t *Tracker) want(s *Sample, rate float64) want {
 		w.low, w.best, w.high = max(w.low, float64(s.AutoAck)), max(w.best, float64(s.AutoAck)), max(w.high, float64(s.AutoAck))
 	}
 	enough := math.Inf(1)
-	if s.At.Sub(t.behind) >= watchFor || t.finished.parallel && s.Ready == 0 { // consumers that keep up are enough
+	if s.WorkersIdle || s.At.Sub(t.behind) >= watchFor || t.finished.parallel && s.Ready == 0 { // consumers that keep up are enough
 		enough = float64(s.Consumers)
 	}
 	if s.Blocked > 0 { // with order by key, more consumers than unblocked records cannot help

@@ -211,8 +211,9 @@ const kindShare = "share"
 func (a *Adviser) forget(known map[string]bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for id := range a.mu.groups {
+	for id, g := range a.mu.groups {
 		if !known[id] {
+			a.logStalls(id, g.now.Stalls, nil)
 			delete(a.mu.groups, id)
 		}
 	}
@@ -325,6 +326,7 @@ func (r *adviceRound) advise(u *group.Usage) {
 		reading.DeadLetters = catalog.KeepsFailedJobs(r.image, u.ID)
 		reading.Leaders, reading.Missing = r.leaders(u, g)
 		r.addWorkers(&reading, u, g)
+		reading.Queues = r.queueReadings(u)
 	} else {
 		for _, p := range reading.Partitions {
 			if p.End < 0 {
@@ -340,8 +342,10 @@ func (r *adviceRound) advise(u *group.Usage) {
 	now := g.tracker.Add(sample)
 	now.Group, now.Type, now.Topics = u.ID, u.Kind, topics
 	r.mu.Lock()
+	before := g.now.Stalls
 	g.now = now
 	r.mu.Unlock()
+	r.logStalls(u.ID, before, now.Stalls)
 }
 
 func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backlog) advice.PartitionReading {

@@ -90,12 +90,17 @@ const (
 	askAdvice
 )
 
+// onlyStalled may follow askAdvice, to ask only for the groups with a stalled queue. Older nodes ignore it.
+const onlyStalled = 1
+
 // figuresHere returns []hour.Point or []advice.Advice.
 func (a *Adviser) figuresHere(request []byte) (any, error) {
 	k := a.recorder.Load()
 	switch {
 	case len(request) < 2 || request[1] > askAdvice:
 		return nil, peercall.ErrMalformed
+	case request[1] == askAdvice && len(request) > 2 && request[2] == onlyStalled:
+		return a.stalled(), nil
 	case request[1] == askAdvice:
 		return slices.DeleteFunc(a.all(), func(one advice.Advice) bool {
 			return one.Consumers == 0 && one.Arriving+one.Processed == 0 && (one.State == advice.OK || one.State == advice.Watching)

@@ -7,11 +7,12 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/advice"
 )
 
-// adviceMetrics shows the advice for the groups that this node coordinates. It is left out
-// if they are more than metrics.detail.limit.
+// adviceMetrics shows the advice for the groups that this node coordinates. If there are more
+// than metrics.detail.limit, it shows only the stalled queues.
 type adviceMetrics struct {
 	adviser *Adviser
 	state   *prometheus.Desc
+	stalled *prometheus.Desc
 	numbers []adviceNumber
 }
 
@@ -34,6 +35,8 @@ func registerAdviceMetrics(reg prometheus.Registerer, a *Adviser) {
 	}
 	value := func(n float64) *float64 { return &n }
 	m.state = desc("fanfold_group_state", "1 for the state that a group is in.", "state")
+	m.stalled = prometheus.NewDesc("fanfold_queue_stalled",
+		"1 while a queue has ready jobs and idle workers, but delivers far fewer jobs than its limits allow.", []string{"group", "topic"}, nil)
 	add(desc("fanfold_group_consumers", "Consumers of a group."),
 		func(a *advice.Advice) *float64 { return value(float64(a.Consumers)) })
 	add(desc("fanfold_group_consumers_needed", "Consumers that a group should have."),
@@ -56,6 +59,7 @@ func registerAdviceMetrics(reg prometheus.Registerer, a *Adviser) {
 // Describe names the metrics (prometheus.Collector).
 func (m *adviceMetrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.state
+	ch <- m.stalled
 	for _, n := range m.numbers {
 		ch <- n.desc
 	}
@@ -64,6 +68,11 @@ func (m *adviceMetrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect reads the metrics (prometheus.Collector).
 func (m *adviceMetrics) Collect(ch chan<- prometheus.Metric) {
 	all := m.adviser.all()
+	for i := range all {
+		for _, stall := range all[i].Stalls {
+			ch <- prometheus.MustNewConstMetric(m.stalled, prometheus.GaugeValue, 1, host.MetricLabel(all[i].Group), stall.Topic)
+		}
+	}
 	if len(all) == 0 || len(all) > int(m.adviser.host.Settings().MetricsDetailLimit) {
 		return
 	}

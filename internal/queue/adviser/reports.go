@@ -31,6 +31,7 @@ type queueReport struct {
 	Topic      []byte  `json:"topic"` // its id
 	Partitions []int32 `json:"partitions"`
 	advice.LeaderReading
+	Flows []share.Flow `json:"flows,omitempty"` // older nodes send none
 }
 
 // queueOfNode names a report.
@@ -56,7 +57,7 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 	}
 	var reports []queueReport
 	for q, stats := range a.hub.StatsOf(a.hub.Len() <= maxAgedShares, wanted) {
-		r := queueReport{Group: []byte(q.Group), Topic: q.Topic[:], LeaderReading: advice.LeaderReading{
+		r := queueReport{Group: []byte(q.Group), Topic: q.Topic[:], Flows: stats.Flows, LeaderReading: advice.LeaderReading{
 			Node: a.node.NodeID(), Done: stats.Accepted + stats.Rejected, Failed: stats.Released + stats.Rejected + stats.TimedOut + stats.Overran,
 			TimedOut: stats.TimedOut,
 			Ended:    stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut + stats.Overran + stats.Snoozes,

@@ -65,6 +65,11 @@ func appendQueues(queues []register.Queue, u *group.Usage) []register.Queue {
 func (r *adviceRound) addWorkers(reading *advice.Reading, u *group.Usage, g *advised) {
 	reading.Workers = nonMembers(r.roll, appendQueues(nil, u))
 	leases := len(reading.Workers) > 0
+	for _, q := range appendQueues(nil, u) {
+		for _, waits := range r.roll.Waits[q] {
+			leases = leases || waits.ForMemory > 0 // a pusher that waits for memory takes nothing, so it is not listed
+		}
+	}
 	for i := range reading.Leaders {
 		l := &reading.Leaders[i]
 		leases = leases || l.Leasing || l.Leases > 0

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -32,6 +33,8 @@ const (
 	Warning      Kind = "warning"     // of a partition's leader
 	StillReading Kind = "still counting"
 
+	Stalled      Kind = "stalled"
+	NoMemory     Kind = "waiting for memory"
 	Paused       Kind = "paused"
 	OnMirror     Kind = "mirror"
 	NotPushed    Kind = "push waits"
@@ -102,9 +105,10 @@ func (f Finding) rank() int {
 // groupKinds has the states of the advice that are findings.
 var groupKinds = map[advice.State]Kind{advice.Stuck: Stuck, advice.Poison: Failing, advice.Growing: FallingBehind, advice.Old: OldRecords, advice.Nobody: NoConsumers}
 
-// GroupFinding returns what the advice says is wrong with a group. a may be nil.
+// GroupFinding returns what the advice says is wrong with a group. a may be nil. A stall is a finding
+// of its queue instead.
 func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
-	if a == nil || groupKinds[a.State] == "" {
+	if a == nil || groupKinds[a.State] == "" || len(a.Stalls) > 0 {
 		return f, false
 	}
 	f = Finding{Kind: groupKinds[a.State], What: a.Reason, Grave: a.State == advice.Stuck || a.State == advice.Poison}
@@ -131,6 +135,7 @@ func (s *QueueState) examine(now time.Time) {
 		s.add(OnMirror, onMirror)
 		return // nothing else is in the way yet
 	}
+	s.Findings = append(s.Findings, s.stallFindings(now)...)
 	s.examineWorkers(now)
 	s.examineJoining()
 	s.examineWaiting()
@@ -146,6 +151,18 @@ func (s *QueueState) examine(now time.Time) {
 	if first, most := s.AllConfigs.Number(setting.Backoff), s.AllConfigs.Number(setting.MaxBackoff); first > most {
 		s.add(BackoffCut, "its backoff of %s is cut to %s by %s", units.FormatMillis(first), units.FormatMillis(most), setting.MaxBackoff)
 	}
+}
+
+// stallFindings reports a stall, and idle workers that wait for memory. The latter are reported at once.
+func (s *QueueState) stallFindings(now time.Time) (found []Finding) {
+	if stall := s.Stall; stall != nil {
+		what := fmt.Sprintf("it has been stalled for %s: %s", units.FormatAge(max(0, now.Sub(stall.Since).Milliseconds())), stall)
+		found = append(found, Finding{Kind: Stalled, What: what, Grave: true, Told: stall.Remedy})
+	}
+	if s.memoryWaits > 0 && (s.Stall == nil || s.Stall.Cause != queuewire.MemoryCause) {
+		found = append(found, Finding{Kind: NoMemory, What: queuewire.MemoryCause + ", so they get no jobs", Told: queuewire.MemoryRemedy})
+	}
+	return found
 }
 
 func (s *QueueState) examineWorkers(now time.Time) {
@@ -266,6 +283,9 @@ func (s *QueueState) atLockLimit() (partitions []int32) {
 // Status is a queue's state in a few words.
 func (s *QueueState) Status() string {
 	var parts []string
+	for _, f := range s.stallFindings(time.Now()) {
+		parts = append(parts, f.Label())
+	}
 	if s.NoTopic {
 		parts = append(parts, string(WithoutTopic))
 	}

@@ -42,6 +42,8 @@ type QueueState struct {
 	Hidden      error              `json:"-"` // the right that is missing for Configs or Dead
 
 	Push *queuewire.PushStatus `json:"push,omitempty"`
+	// Stall is set while the queue has ready jobs and idle workers, but delivers far fewer jobs than its limits allow.
+	Stall *queuewire.Stall `json:"stall,omitempty"`
 
 	Findings      []Finding  `json:"-"` // what is in the way of its jobs
 	AllConfigs    ConfigList `json:"-"` // those that were asked for
@@ -49,6 +51,7 @@ type QueueState struct {
 	Registered    bool       `json:"-"` // the brokers have told its workers
 	OfDead        bool       `json:"-"` // it has the dead letters of another queue
 
+	memoryWaits   int   // idle workers that wait for their node's memory budget
 	deadMissing   bool  // the dead-letter topic does not exist
 	deadUnread    int64 // records of the dead-letter topic that count in Dead, and may be of other queues
 	inTransaction int64 // jobs of Blocked that are behind an open transaction
@@ -87,6 +90,7 @@ func StateOf(d *queuewire.Described) (*QueueState, error) {
 	s := &QueueState{Topic: d.Topic, Group: d.Group, State: d.State, Paused: d.Paused, Mirror: d.Mirror, NoTopic: d.NoTopic, Push: d.Push, AllConfigs: d.Configs, OfDead: d.DeadLetters}
 	if w := d.Workers; w != nil {
 		s.Workers, s.NumWorkers, s.WorkerCount, s.Unheard, s.Registered = w.Listed, w.Total, &w.Total, w.Unheard, true
+		s.memoryWaits = w.WaitingForMemory
 	}
 	if d.ConfigsHidden {
 		s.ConfigsDenied = configsDenied(d.Queue)
@@ -105,6 +109,9 @@ func StateOf(d *queuewire.Described) (*QueueState, error) {
 		}
 	}
 	s.Sum()
+	if !s.Paused && count(s.Ready) > 0 { // these are newer than the coordinator's verdict
+		s.Stall = d.Stall
+	}
 	return s, nil
 }
 

@@ -94,6 +94,7 @@ func (s *QueueSummary) findTroubles() {
 	if i := slices.IndexFunc(s.Partitions, func(p QueuePartition) bool { return p.Note != "" }); i >= 0 {
 		add(Unavailable, true, "partition %d: %s", s.Partitions[i].Partition, s.Partitions[i].Note)
 	}
+	s.Troubles = append(s.Troubles, s.stallFindings(time.Now())...)
 	if s.pushWaits() {
 		add(NotPushed, true, "%s", s.Push.Problem)
 	}

@@ -55,7 +55,10 @@ func (s *Service) RoomForJobs(ctx context.Context, c Caller, q Queue, take Take,
 	if take.Attempt == "" && take.Visibility != StayVisible { // these get the same jobs again
 		s.GiveBack(ctx, q, jobs)
 	}
-	if !s.awaitRoom(ctx, room, bytes, answerRoomWithin) {
+	endWait := s.BeginMemoryWait(q)
+	granted := s.awaitRoom(ctx, room, bytes, answerRoomWithin)
+	endWait()
+	if !granted {
 		return nil, nil, errNoMemory
 	}
 	take.Wait = 0

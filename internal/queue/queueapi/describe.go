@@ -165,8 +165,23 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 	if want.Workers {
 		questions = append(questions, func() { s.describeWorkers(ctx, entries, all) })
 	}
+	if want.Counts && want.Partial && runs == nil { // as people ask, and not programs that are about to change the queue
+		questions = append(questions, func() { s.describeStalls(ctx, entries, all) })
+	}
 	wait.Parallel(questions, askedTogether)
 	return all
+}
+
+// describeStalls adds the stalls to the descriptions of entries.
+func (s *Service) describeStalls(ctx context.Context, entries []Entry, all []queuewire.Described) {
+	groups := make([]string, len(entries))
+	for i, e := range entries {
+		groups[i] = e.Group
+	}
+	stalls := inner(s).Adviser.Stalls(ctx, groups)
+	for i, e := range entries {
+		all[i].Stall = stalls[e.Key()]
+	}
 }
 
 func (s *Service) describePartition(ctx, electing context.Context, e Entry, of queuewire.RunsOf) queuewire.Partition {

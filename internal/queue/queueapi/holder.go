@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/register"
 )
 
 type (
@@ -47,6 +48,8 @@ type Holder struct {
 	entry  Entry
 	holder leaseHolder
 	again  chan struct{} // takes the place of Ready while the queue awaits its member
+	// waiting lasts from the first round that asks for jobs until one gets some, or the demand ends.
+	waiting *register.Wait
 }
 
 // leaseHolder is a *lease.Holder. It is an interface for the reason given at inner.
@@ -63,6 +66,7 @@ func (s *Service) NewHolder(e Entry) *Holder {
 
 // Ready returns a channel that is closed when jobs may be ready. Call Round or Rest soon after that.
 func (h *Holder) Ready() <-chan struct{} {
+	h.beginWait()
 	if h.again != nil {
 		return h.again
 	}
@@ -70,7 +74,21 @@ func (h *Holder) Ready() <-chan struct{} {
 }
 
 // Rest takes back Ready.
-func (h *Holder) Rest() { h.holder.Rest() }
+func (h *Holder) Rest() {
+	h.endWait(false)
+	h.holder.Rest()
+}
+
+func (h *Holder) beginWait() {
+	if h.waiting == nil {
+		h.waiting = inner(h.s).Register.BeginWait(WorkplaceOf(h.entry))
+	}
+}
+
+func (h *Holder) endWait(empty bool) {
+	h.waiting.End(empty)
+	h.waiting = nil
+}
 
 // Round stores settlements, and then takes its share of the jobs for a caller. It makes one attempt,
 // and does not wait for jobs. The result counts also with an error. Settlements need no rights, because
@@ -92,7 +110,16 @@ func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, 
 		}
 	}
 	h.again = nil
-	if r.Round, err = h.holder.Round(ctx, settlements, d); errors.Is(err, kerr.GroupIDNotFound) {
+	if d.Most > 0 {
+		h.beginWait()
+	} else {
+		h.endWait(false)
+	}
+	r.Round, err = h.holder.Round(ctx, settlements, d)
+	if len(r.Jobs) > 0 || d.Consumers == 0 { // without consumers, it asks only once
+		h.endWait(len(r.Jobs) == 0 && err == nil)
+	}
+	if errors.Is(err, kerr.GroupIDNotFound) {
 		if !awaitsMember(s.Definitions().Current(h.entry)) {
 			return r, noQueue(h.entry.Key())
 		}

@@ -71,7 +71,12 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 	take.Mark = who.Mark()
 	take.Worker = workerName(take.Worker, who)
 	if err == nil {
+		var waiting *register.Wait
+		if !take.Look { // a caller that only looks would not start the jobs, so it is no idle worker
+			waiting = inner(s).Register.BeginWait(Workplace{Group: from.Group, Topic: from.Topic.ID})
+		}
 		jobs, err = inner(s).Leases.Take(ctx, from, take)
+		waiting.End(len(jobs) == 0 && err == nil)
 	}
 	if len(jobs) == 0 {
 		visit.End(0)
@@ -79,6 +84,17 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 		visit.End(s.lockOf(q, take.Visibility))
 	}
 	return jobs, err
+}
+
+// BeginMemoryWait records that an idle worker of a queue gets no jobs until the node has memory for them.
+// `queue describe` reports that, and it is the cause of the stall that may follow. The caller must call end.
+func (s *Service) BeginMemoryWait(q Queue) (end func()) {
+	e := s.Definitions().Queue(q)
+	if !e.Works() {
+		return func() {}
+	}
+	waiting := inner(s).Register.BeginMemoryWait(WorkplaceOf(e))
+	return func() { waiting.End(false) }
 }
 
 // settleAs is Leases.Settle for such a caller.
@@ -120,6 +136,9 @@ func (s *Service) describeWorkers(ctx context.Context, entries []Entry, all []qu
 	for i, place := range places {
 		workers := roll.Workers[place]
 		all[i].Workers = &queuewire.Workers{Listed: workers[:min(len(workers), queuewire.MaxWorkers)], Total: len(workers), Unheard: roll.Unheard}
+		for _, waits := range roll.Waits[place] {
+			all[i].Workers.WaitingForMemory += waits.ForMemory
+		}
 	}
 }
 

@@ -80,6 +80,8 @@ type Described struct {
 	DeadCounts *DeadCounts `json:"dead_counts,omitempty"`
 
 	Push *PushStatus `json:"push,omitempty"` // with Workers, if the brokers post its jobs
+
+	Stall *Stall `json:"stall,omitempty"` // with Counts and Partial, if the queue is stalled
 }
 
 // Partition is how a queue is in a partition.

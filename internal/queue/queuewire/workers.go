@@ -80,4 +80,6 @@ type Workers struct {
 	Total  int      `json:"worker_count"`
 	// Unheard are the nodes that have not answered, and may have more.
 	Unheard []int32 `json:"unheard_nodes,omitempty"`
+	// WaitingForMemory is how many idle workers get no jobs because their node's memory budget is used up.
+	WaitingForMemory int `json:"waiting_for_memory,omitempty"`
 }

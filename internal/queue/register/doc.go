@@ -7,5 +7,7 @@
 // A node that does not answer may still have workers. It counts as absent only after it must have told
 // them to go elsewhere (presence.go).
 //
+// Each node also measures how long its workers wait for jobs (waits.go). Stall detection uses that.
+//
 // One lock guards a [Register], and nothing waits under it.
 package register

@@ -49,6 +49,9 @@ type workers struct {
 	callers map[Caller]*calls
 	waiting int       // open takes, also of callers that are not listed
 	used    time.Time // by the clock without stalls
+
+	openWaits  map[*Wait]struct{}
+	endedWaits queuewire.Waits
 }
 
 // Caller is a worker without a connection. Programs that agree in all of this count as one.
@@ -97,12 +100,18 @@ func CleanName(name string) string {
 
 // use notes that a queue is used, and returns its workers. The caller holds mu.
 func (r *Register) use(q Queue) *workers {
+	w := r.workersOf(q)
+	w.used = r.clock.Now()
+	return w
+}
+
+// workersOf returns the workers of a queue, and adds the queue if it is new. The caller holds mu.
+func (r *Register) workersOf(q Queue) *workers {
 	w := r.mu.queues[q]
 	if w == nil {
-		w = &workers{members: map[*Worker]struct{}{}, callers: map[Caller]*calls{}}
+		w = &workers{members: map[*Worker]struct{}{}, callers: map[Caller]*calls{}, openWaits: map[*Wait]struct{}{}, used: r.began}
 		r.mu.queues[Queue{Group: strings.Clone(q.Group), Topic: q.Topic}] = w
 	}
-	w.used = r.clock.Now()
 	return w
 }
 
@@ -182,6 +191,7 @@ func (r *Register) Report(q Queue) (report Report) {
 	if w == nil {
 		return report
 	}
+	report.Waits = w.waits(r.clock.Now())
 	for member := range w.members {
 		report.Workers = append(report.Workers, *member)
 	}

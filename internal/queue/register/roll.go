@@ -17,6 +17,8 @@ type Report struct {
 	// Held has the jobs in the partitions that the node leads, by the id of their worker. It lacks those of
 	// AMQP, which their gateways report.
 	Held map[string]Held `json:"held,omitempty"`
+	// Waits is zero in the reports of older nodes.
+	Waits queuewire.Waits `json:"waits,omitzero"`
 }
 
 // Held is how many jobs a worker has.
@@ -56,6 +58,8 @@ func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 // Roll has the workers of some queues on all nodes.
 type Roll struct {
 	Workers map[Queue][]Worker
+	// Waits has the totals of each node that has workers of a queue.
+	Waits map[Queue]map[int32]queuewire.Waits
 	// Unheard are the nodes that have not answered, and may have more workers.
 	Unheard []int32
 }

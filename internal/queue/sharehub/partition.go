@@ -86,6 +86,7 @@ type Partition struct {
 		watching bool                     // the log calls Advanced
 
 		removed   removals
+		flow      flowMeter
 		admission *admission // nil: no batch is refused
 
 		holderWaits bool        // see HolderHasRoom
@@ -448,6 +449,7 @@ func (p *Partition) unlock() {
 		p.limitHistories()
 		if c := p.mu.share.TakeCounters(); c != (share.Counters{}) {
 			p.mu.removed.add(&c)
+			p.mu.flow.add(&c)
 			p.counters.Lock()
 			p.counters.Add(&c)
 			p.counters.Unlock()

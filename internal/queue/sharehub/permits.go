@@ -144,6 +144,7 @@ func (p *Partition) permitted(now time.Time, most int64) int64 {
 	l.now, l.queue.running = now, s.Count(share.Acquired)
 	n := l.spare(&l.queue, l.limits.Queue)
 	if n == 0 && (now.Before(l.retry) || full(&l.queue, l.limits.Queue)) {
+		p.mu.flow.atLimit = true
 		return 0
 	}
 	first, _, some := s.Next(now)

@@ -128,6 +128,7 @@ func (p *Partition) granted(r *limiter.Request, grants []limiter.Grant, err erro
 		l.changed = l.changed || max(g.Slots, g.Starts, u.Slots, u.Starts) > 0
 		if u.Waits {
 			l.endWait(u.Key, k, g)
+			p.mu.flow.addAnswer(u.Key, g)
 		}
 	}
 	l.queue.want = 0 // the fetches that still wait say so again

@@ -40,6 +40,9 @@ type Stats struct {
 	// Gateways has the hash of each of these leases that stands for AMQP's consumers. Serving lacks their jobs.
 	Gateways []uint64
 	Serving  share.Serving
+	// Flows covers the time since the previous call of StatsOf, for the partitions in which jobs or
+	// fetches have waited. Only StatsOf fills it.
+	Flows []share.Flow
 	// Spared has the partitions in which an unfinished job keeps finished ones on disk. StatsOf does not fill it.
 	Spared map[int32]Spared
 }
@@ -88,7 +91,8 @@ func (h *Hub) retireCounters() {
 // gone is the sum of the counters of the queues that it has no longer. With that, a sum of all never falls.
 func (h *Hub) Stats(ages bool) (all map[Queue]*Stats, gone share.Counters) { return h.stats(ages, nil) }
 
-// StatsOf is like Stats for some queues, and also finds out which members are busy.
+// StatsOf is like Stats for some queues, and also finds out which members are busy. Each call
+// starts a new period for Stats.Flows, so only a group's adviser may call it.
 func (h *Hub) StatsOf(ages bool, wanted func(Queue) bool) map[Queue]*Stats {
 	all, _ := h.stats(ages, wanted)
 	return all
@@ -174,6 +178,9 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 		}
 	}
 	if s.Busy != nil {
+		if flow := p.takeFlow(c.Ready, c.Unread); flow.Ready > 0 || flow.AtLimit || flow.FetchSeconds > 0 {
+			s.Flows = append(s.Flows, flow)
+		}
 		s.Renewed += p.mu.share.Renewed()
 		s.Serving.Add(p.mu.share.Serving())
 		for member := range p.mu.share.Owners {

@@ -3,6 +3,7 @@ package sharehub
 import (
 	"container/list"
 	"sync"
+	"time"
 )
 
 // Wait is a fetch that waits for records of several partitions. It is used once.
@@ -10,6 +11,7 @@ type Wait struct {
 	fetch  Fetch
 	wake   func() // called when the wait is over; it must not block
 	places []place
+	began  time.Time
 
 	mu struct {
 		sync.Mutex
@@ -30,7 +32,7 @@ type place struct {
 // partition ends the wait, with records or an error.
 func NewWait(f Fetch, wake func()) *Wait {
 	f.waiting = true
-	return &Wait{fetch: f, wake: wake}
+	return &Wait{fetch: f, wake: wake, began: time.Now()}
 }
 
 // Enter puts the wait in a partition's line.
@@ -78,7 +80,11 @@ func (p *Partition) leaveLine(e *list.Element) {
 	if p.mu.gone != nil {
 		return
 	}
-	p.mu.line.Remove(e) // does nothing if it was removed already
+	waiting := p.mu.line.Len()
+	w := p.mu.line.Remove(e).(*Wait) // does nothing if it was removed already
+	if p.mu.line.Len() < waiting {
+		p.mu.flow.addWait(p.hub.now(), w)
+	}
 	p.watchLog()
 }
 

@@ -82,6 +82,11 @@ func (n *Node) Queues() *queueapi.Service { return n.server().Queues }
 // Drain does what the program does before it stops the node.
 func (n *Node) Drain() { n.server().Drain() }
 
+// FreezeDeliveries is a fault: the queues on a partition that this node leads deliver nothing until thaw is called.
+func (n *Node) FreezeDeliveries(ctx context.Context, topic cluster.TopicID, partition int32) (thaw func()) {
+	return n.server().Broker.Queues(queue.Internal{}).Hub.HandOver(ctx, topic, partition)
+}
+
 // Exchanges returns the node's gateway for AMQP.
 func (n *Node) Exchanges() *amqp.Gateway { return n.server().Exchanges }
 

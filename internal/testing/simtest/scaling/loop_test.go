@@ -45,6 +45,10 @@ type setup struct {
 	prefetch  int
 	atOnce    int
 	autoAck   bool
+
+	partitions int    // 0: one
+	settings   string // further fields of the queue, each after a comma
+	metrics    bool
 }
 
 // loop is a queue, its workers, and their autoscaler.
@@ -82,7 +86,7 @@ func simulate(t *testing.T, s setup, test func(*loop)) {
 	synctest.Test(t, func(t *testing.T) {
 		s.nodes = cmp.Or(s.nodes, 1)
 		c := simtest.New(simtest.Config{
-			Seed: seed, Nodes: s.nodes, HTTP: true, SQS: true, AMQP: true,
+			Seed: seed, Nodes: s.nodes, HTTP: true, SQS: true, AMQP: true, Metrics: s.metrics,
 			Static: map[string]string{
 				"log.roll.ms": "604800000", "log.cleaner.backoff.ms": "15000", "log.wal.bytes": "1048576",
 			},
@@ -100,7 +104,7 @@ func simulate(t *testing.T, s setup, test func(*loop)) {
 		}()
 		l.must(errors.Join(c.Start(), c.AwaitHealthy(ctx)))
 		if s.arguments == nil {
-			l.call(http.MethodPut, "/v1/queues/"+queue, `{"partitions":1,"visibility":"6h","max_deliveries":-1}`)
+			l.call(http.MethodPut, "/v1/queues/"+queue, fmt.Sprintf(`{"partitions":%d,"visibility":"6h","max_deliveries":-1%s}`, max(1, s.partitions), s.settings))
 		} else {
 			conn, err := pod{loop: l, node: 1}.dialAMQP(amqpwire.Declare(queue, amqpwire.Durable, s.arguments))
 			l.must(err)
@@ -192,6 +196,9 @@ func (l *loop) scale(pods int) {
 	l.pods = l.pods[:pods]
 }
 
+// advance lets virtual time pass.
+func (l *loop) advance(d time.Duration) { time.Sleep(d) }
+
 // beginWith lets pods start before the autoscaler does.
 func (l *loop) beginWith(pods int) {
 	l.scale(pods)
@@ -232,6 +239,9 @@ func (l *loop) follow() {
 	}
 	l.polls = append(l.polls, poll{number, l.backlog(), l.running.Load() >= l.up.Load()*int64(max(1, l.atOnce))})
 	l.checkFall()
+	if a := l.advice(); len(a.Stalls) > 0 {
+		l.t.Errorf("a false report of a stall: %+v", a)
+	}
 	if n := len(l.polls); n > 1 && l.polls[n-2].number != number {
 		l.t.Logf("%s: %d, with a backlog of %d. %s", time.Now().UTC().Format(time.TimeOnly), number, l.backlog(), l.advice().Text)
 	}

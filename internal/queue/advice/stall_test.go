@@ -1,0 +1,114 @@
+package advice
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+)
+
+// stallRig feeds a Meter and a Tracker with the readings of one queue. The tests in simtest/scaling run
+// real brokers; these cover what is hard to arrange there.
+type stallRig struct {
+	meter   Meter
+	tracker Tracker
+	now     time.Time
+	leader  LeaderReading
+	waits   queuewire.Waits
+
+	flows   []share.Flow
+	waited  float64 // in each period
+	busy    int
+	missing string
+}
+
+// newStallRig starts with the symptom: one idle worker, a large backlog, and 17 deliveries in 10 seconds.
+func newStallRig() *stallRig {
+	return &stallRig{now: epoch, waited: 10, flows: []share.Flow{{Ready: 86_000, Allowed: 1000, Delivered: 17}}}
+}
+
+func (r *stallRig) run(d time.Duration) (a Advice) {
+	for end := r.now.Add(d); r.now.Before(end); {
+		r.now = r.now.Add(10 * time.Second)
+		r.waits.Seconds += r.waited
+		r.leader.Ready, r.leader.Locked, r.leader.Busy = 86_000, int64(r.busy), nil
+		for i := range r.busy {
+			r.leader.Busy = append(r.leader.Busy, uint64(i))
+		}
+		for _, f := range r.flows {
+			r.leader.Done += f.Delivered
+			r.leader.Ended += f.Delivered
+			r.leader.Work.Add(f.Delivered, time.Millisecond)
+		}
+		a = r.tracker.Add(r.meter.Read(&Reading{
+			At: r.now, Consumers: max(1, r.busy), Leaders: []LeaderReading{r.leader}, Missing: r.missing,
+			Queues: []QueueReading{{Topic: "jobs", Flows: r.flows, Waits: map[int32]queuewire.Waits{1: r.waits}}},
+		}))
+	}
+	return a
+}
+
+func TestStallSymptom(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		change  func(*stallRig)
+		stalled bool
+	}{
+		{"a trickle", func(*stallRig) {}, true},
+		{"an older leader sends no flows", func(r *stallRig) { r.flows = nil }, false},
+		{"an older node sends no waits", func(r *stallRig) { r.waited = 0 }, false},
+		{"a node does not report", func(r *stallRig) { r.missing = "node 2 is down" }, false},
+		{"as fast as the brokers can", func(r *stallRig) { r.flows[0] = share.Flow{Ready: 86_000, Allowed: 86_000, Delivered: 5000} }, false},
+		{"busy workers with slow takes", func(r *stallRig) { r.busy = 30 }, false},
+		{"one starved worker among busy ones", func(r *stallRig) { r.busy, r.flows[0].Delivered = 30, 3 }, true},
+		{"at the limit", func(r *stallRig) { r.flows[0].AtLimit = true }, false},
+		{"at the concurrency limit while nothing runs", func(r *stallRig) { r.flows[0] = share.Flow{Ready: 5, AtLimit: true} }, true},
+	} {
+		r := newStallRig()
+		c.change(r)
+		if a := r.run(4 * time.Minute); len(a.Stalls) > 0 != c.stalled || c.stalled && (a.State != Stalled || a.Needed > a.Consumers) {
+			t.Errorf("%s: %+v", c.name, a)
+		}
+	}
+}
+
+// A new coordinator must not take the totals of a long time for the waits of one period.
+func TestOldWaitsAreNoStall(t *testing.T) {
+	r := newStallRig()
+	r.waits, r.waited = queuewire.Waits{Seconds: 1e6, Empty: 1e6}, 0
+	for range 10 {
+		if a := r.run(10 * time.Second); len(a.Stalls) > 0 {
+			t.Fatalf("%+v", a)
+		}
+	}
+}
+
+func TestStallOutlastsAMissingReport(t *testing.T) {
+	r := newStallRig()
+	r.flows[0].Cause = "the limiter is silent; look at it"
+	first := r.run(time.Minute).Stalls[0]
+	if first.Cause != "the limiter is silent" || first.Remedy != "look at it" {
+		t.Errorf("%+v", first)
+	}
+	for _, missing := range []string{"node 2 is slow", "", "", ""} {
+		r.missing = missing
+		if a := r.run(10 * time.Second); len(a.Stalls) != 1 || !a.Stalls[0].Since.Equal(first.Since) {
+			t.Fatalf("%+v", a)
+		}
+	}
+	r.missing = "node 2 is down"
+	if a := r.run(2 * time.Minute); len(a.Stalls) > 0 || a.State != Unknown {
+		t.Errorf("%+v", a)
+	}
+}
+
+// Alerts on the released state keep firing for a queue that finishes nothing.
+func TestLongStallIsStuckToo(t *testing.T) {
+	r := newStallRig()
+	r.flows[0].Delivered = 0
+	if a := r.run(stuckFor + time.Minute); a.State != Stuck || len(a.Stalls) != 1 || !strings.Contains(a.Text, "is stalled") {
+		t.Errorf("%+v", a)
+	}
+}

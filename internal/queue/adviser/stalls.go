@@ -1,0 +1,102 @@
+package adviser
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
+)
+
+// stallsWait is how long Stalls waits for other nodes. It is short, because `queue list` waits for it.
+const stallsWait = time.Second
+
+// queueReadings returns the facts for stall detection about the queues of a share group.
+func (r *adviceRound) queueReadings(u *group.Usage) (readings []advice.QueueReading) {
+	for _, t := range u.Begun {
+		if r.image.IsMirror(t.Name) || r.isPaused(u.ID, t.Name) {
+			continue // it is not meant to deliver
+		}
+		q := sharehub.Queue{Group: u.ID, Topic: t.ID}
+		reading := advice.QueueReading{Topic: t.Name, Waits: r.roll.Waits[q]}
+		for _, n := range r.image.Nodes() {
+			if report := r.queues[queueOfNode{q, n.ID}]; report != nil {
+				reading.Flows = append(reading.Flows, report.Flows...)
+			}
+		}
+		readings = append(readings, reading)
+	}
+	return readings
+}
+
+// logStalls logs the stalls of a group that have started or ended. Both are warnings, so that a log
+// which shows the start also shows the end.
+func (a *Adviser) logStalls(group string, before, now []queuewire.Stall) {
+	has := func(stalls []queuewire.Stall, topic string) bool {
+		return slices.ContainsFunc(stalls, func(s queuewire.Stall) bool { return s.Topic == topic })
+	}
+	for _, s := range now {
+		if !has(before, s.Topic) {
+			a.host.Log.Warn("a queue is stalled", "topic", s.Topic, "group", group, "cause", s.String(), "remedy", s.Remedy)
+		}
+	}
+	for _, s := range before {
+		if !has(now, s.Topic) {
+			a.host.Log.Warn("a queue is no longer reported as stalled", "topic", s.Topic, "group", group, "lasted", time.Since(s.Since).Round(time.Second))
+		}
+	}
+}
+
+// stalled returns the advice for the groups of this node that have a stalled queue.
+func (a *Adviser) stalled() (stalled []advice.Advice) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, g := range a.mu.groups {
+		if len(g.now.Stalls) > 0 {
+			stalled = append(stalled, g.now)
+		}
+	}
+	return stalled
+}
+
+// Stalls returns the stalled queues that the coordinators of some groups know of. That may include queues
+// of other groups. It leaves out coordinators that do not respond.
+func (a *Adviser) Stalls(ctx context.Context, groups []string) map[queuewire.Queue]*queuewire.Stall {
+	stalls := map[queuewire.Queue]*queuewire.Stall{}
+	add := func(all []advice.Advice) {
+		for i := range all {
+			for _, s := range all[i].Stalls {
+				stalls[queuewire.Queue{Topic: s.Topic, Group: all[i].Group}] = &s
+			}
+		}
+	}
+	add(a.stalled())
+	t := a.node.Image().Topic(coordinators.OffsetsTopic)
+	if t == nil || len(t.Partitions) == 0 {
+		return stalls
+	}
+	others := map[int32]bool{}
+	for _, id := range groups {
+		leader := a.node.Leader(t.ID, int32(shard.PartitionOf(id, len(t.Partitions)))).Node
+		if leader >= 0 && leader != a.node.NodeID() && a.node.Alive(leader) {
+			others[leader] = true
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, stallsWait)
+	defer cancel()
+	a.peers.AskEach(ctx, slices.Collect(maps.Keys(others)), []byte{byte(peercall.Figures), askAdvice, onlyStalled}, func(_ int32, b []byte) {
+		var all []advice.Advice
+		if json.Unmarshal(b, &all) == nil {
+			add(all)
+		}
+	})
+	return stalls
+}

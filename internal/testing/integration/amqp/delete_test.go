@@ -30,14 +30,17 @@ func TestDeleteOkComesBeforeTheCancel(t *testing.T) {
 
 func TestPurgeOkCountsWhatWasRemoved(t *testing.T) {
 	simulate(t, func(s simulation) {
-		c, producer := s.at(1), s.at(2)
-		c.declare("q", nil)
+		s.at(1).declare("q", nil)
+		leader := int(s.leaderOf("q"))
+		other := leader%3 + 1
+		c, producer := s.at(other), s.at(leader)
+		s.Net.Slow(s.Net.Host(other), s.Net.Host(leader), 20*time.Millisecond) // messages arrive between the steps of a purge
 		publishing, stop := context.WithTimeout(s.t.Context(), time.Minute)
 		defer stop()
 		total := make(chan int, 1)
 		go func() {
 			n := 0
-			for wait.For(publishing, 200*time.Microsecond) && producer.publish("", "q", rabbit.Publishing{}) == nil {
+			for wait.For(publishing, time.Millisecond) && producer.publish("", "q", rabbit.Publishing{}) == nil {
 				n++
 			}
 			total <- n

@@ -82,8 +82,8 @@ type QueueOptions struct {
 	PushSecret string
 	// PushTimeout is how long the handler may take, up to 1 h. A new push has 5 min.
 	PushTimeout time.Duration
-	// PushGrace is how long a message may get 502 and above without using up deliveries, if no other one can be
-	// tried. A new queue has 1 h. A negative time means none.
+	// PushGrace is how long a message may get 502 and above, or time out, without using attempts while that
+	// looks like an outage. A new queue has 1 h. A negative time means none.
 	PushGrace time.Duration
 }
 

@@ -103,7 +103,7 @@ var shareGroupDefinitions = []Definition{
 	{Name: setting.MaxRunningTime, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 366*day), Group: groupShare, Own: true,
 		Doc: "How long a job may run, even if its worker extends the lock: then the delivery has failed. With 0 there is no limit."},
 	{Name: setting.PushGrace, Type: Long, Unit: Milliseconds, Default: "3600000", Valid: between(0, 366*day), Group: groupShare, Own: true,
-		Doc: "How long a pushed job may get 502 and above without using up deliveries, if no other job can be tried. The broker cannot tell such a job from an outage."},
+		Doc: "How long a pushed job may get 502 and above, or time out, without using attempts while that looks like an outage."},
 	{Name: setting.TTLFrom, Type: String, Default: "ready", Valid: oneOf("ready", "published"), Group: groupShare, Own: true,
 		Doc: "When the time to live begins. With ready, it begins when a record may first be delivered in this queue. With published, it begins when the record was first published, even if it is delayed or is a dead letter of another queue. If the record would then expire before it is due, it begins when the delay ends."},
 	{Name: setting.TTL, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, maxTTLMillis), Group: groupShare, Own: true,

@@ -47,7 +47,7 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newServer(t, "--http-listen", address)
+	s := newServer(t, "--http-listen", address, "--set", "push.allowed.hosts="+address)
 	s.start()
 	useBrokers(t, s.address)
 	succeed(t, "a\nb\n", "produce", "t")
@@ -55,12 +55,13 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 	succeed(t, "", "queue", "create", "jobs")
 	succeed(t, "a\n", "produce", "jobs")
 	succeed(t, "", "queue", "work", "jobs", "--exec", "true", "-n", "1")
+	succeed(t, "", "queue", "create", "pushed", "--push", "http://"+address) // it gets no job
 	mirror := mirrorwire.Call{Follow: []mirrorwire.Follow{{Topic: "copy", Starts: []int64{0}}}}
 	if _, err := mirror.Ask(t.Context(), s.client()); err != nil {
 		t.Fatal(err)
 	}
 	there := map[string]bool{}
-	for began := time.Now(); !there["fanfold_group_processing_seconds"] && time.Since(began) < readyWithin; pause(t.Context(), 200*time.Millisecond) {
+	for began := time.Now(); (!there["fanfold_group_processing_seconds"] || !there["fanfold_push_endpoint_down_seconds"]) && time.Since(began) < readyWithin; pause(t.Context(), 200*time.Millisecond) {
 		there = metricsAt(t, "http://"+address+"/metrics") // groups are looked at now and then
 	}
 	maps.Copy(there, metricsInACluster(t))

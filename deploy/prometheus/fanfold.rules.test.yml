@@ -10,6 +10,7 @@ tests:
     input_series:
       - {series: 'up{job="fanfold", instance="a"}', values: "1x60"}
       - {series: 'fanfold_partitions_without_leader{job="fanfold", instance="a"}', values: "0 3 0x58"} # an election
+      - {series: 'fanfold_push_endpoint_down_seconds{job="fanfold", instance="a", topic="t", group="t"}', values: "0 60 120 0x57"} # a deploy
       - {series: 'fanfold_partitions_under_replicated{job="fanfold", instance="a"}', values: "0x20 5x10 0x30"} # a restart
       - {series: 'fanfold_cluster_risks{job="fanfold", instance="a", kind="few_nodes"}', values: "5x60"}
       - {series: 'fanfold_cluster_risks{job="fanfold", instance="a", kind="few_replicas"}', values: "0x20 50x5 0x35"} # internal topics grow
@@ -67,6 +68,7 @@ tests:
       - {series: 'fanfold_node_suspicions_total{job="fanfold", instance="a"}', values: "0+3x400"}
       - {series: 'fanfold_oldest_transaction_seconds{job="fanfold", instance="a"}', values: "0+60x400"}
       - {series: 'fanfold_work_without_right{job="fanfold", instance="a", kind="push"}', values: "1x400"}
+      - {series: 'fanfold_push_endpoint_down_seconds{job="fanfold", instance="a", topic="t", group="t"}', values: "0+60x400"}
       - {series: 'process_open_fds{job="fanfold", instance="a"}', values: "900x400"}
       - {series: 'process_max_fds{job="fanfold", instance="a"}', values: "1000x400"}
       - {series: 'fanfold_consumergroup_lag_seconds{job="fanfold", instance="a", consumergroup="g", topic="t", partition="0"}', values: "3600x400"}
@@ -96,6 +98,7 @@ tests:
           - {labels: '{alertname="FanfoldNodesSuspectEachOther"}', value: 1}
           - {labels: '{alertname="FanfoldTransactionOpen"}', value: 1}
           - {labels: '{alertname="FanfoldWorkWithoutRight"}', value: 1}
+          - {labels: '{alertname="FanfoldPushEndpointDown"}', value: 1}
           - {labels: '{alertname="FanfoldOpenFiles"}', value: 1}
           - {labels: '{alertname="FanfoldGroupBehind"}', value: 1}
           - {labels: '{alertname="FanfoldMirrorBehind"}', value: 1}

@@ -157,6 +157,13 @@ groups:
           summary: "Work has stopped, because its owner was deleted or lacks a right ({{ $labels.kind }}: {{ $value }})"
           description: "The nodes' logs name it. fanfold queue describe and fanfold schedule describe say how to take it over."
 
+      - alert: FanfoldPushEndpointDown
+        expr: max by (job, namespace, topic, group) (fanfold_push_endpoint_down_seconds{job="fanfold"}) > 300
+        labels: {severity: ticket}
+        annotations:
+          summary: "All requests to the endpoint of queue {{ $labels.topic }} have failed for {{ $value | humanizeDuration }}"
+          description: "fanfold queue describe shows the last error. After --push-grace (one hour by default), the failures can make dead letters."
+
       - alert: FanfoldUpgradeNotFinalized
         expr: max by (job, namespace) (fanfold_cluster_finalization_pending{job="fanfold"}) > 0
         for: 7d

@@ -67,7 +67,7 @@ func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request
 	j.room.Release()
 	switch {
 	case is(cause, queueapi.RanTooLong):
-		result = Result{Kind: flow.CutOff, Outcome: queueapi.Outcome{Verdict: queueapi.Release, Reason: queuewire.RanTooLong}}
+		result.Outcome = queueapi.Outcome{Verdict: queueapi.Release, Reason: queuewire.RanTooLong} // its kind decides whether that counts
 	case cause != nil && result.Verdict != queueapi.Ack && result.Kind != flow.Refused:
 		result = Result{Kind: flow.CutOff, Outcome: queueapi.Outcome{Verdict: queueapi.Abandon, Time: lockUntil(leaseEnd)}}
 	}

@@ -3,6 +3,7 @@ package push
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -76,7 +77,7 @@ func New(queues *queueapi.Service, client *outbound.Client, log *slog.Logger, me
 	if metrics != nil {
 		metrics.MustRegister(p.requests, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "fanfold_push_endpoints_down", Help: "Queues of this node whose jobs wait for their endpoint.",
-		}, p.down))
+		}, p.down), outages{p})
 	}
 	queues.SetPusher(client.Check, p.answer)
 	return p
@@ -253,11 +254,15 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 	if err == nil {
 		got, err = p.client.Post(ctx, t.URL, header, j.Value, timeout)
 	}
+	overran := is(context.Cause(ctx), queueapi.RanTooLong)
+	if overran && err != nil && !errors.Is(err, outbound.ErrNotSent) {
+		err = fmt.Errorf("%w within the maximum running time", outbound.ErrTimeout)
+	}
 	result, text := judge(got, err)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && !overran {
 		return result
 	}
-	if took := time.Since(began); took >= leastProxyTimeout && (got.Status == http.StatusGatewayTimeout || err != nil && result.Kind != flow.Refused) {
+	if took := time.Since(began); !overran && took >= leastProxyTimeout && (got.Status == http.StatusGatewayTimeout || err != nil && result.Kind != flow.Refused) {
 		result.RetryAfter = max(result.RetryAfter, (timeout - took).Truncate(time.Second)) // the handler may still be at work
 		result.Time = result.RetryAfter
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -32,8 +34,8 @@ func (e *endpoint) status() queuewire.PushStatus {
 		s.Problem = fmt.Sprintf("the endpoint is unavailable (%s), so the jobs wait; the next attempt is in %v, or now with: fanfold queue resume %s", failure, next, e.Queue.Args())
 	case f.Alone:
 		s.Problem = fmt.Sprintf("only job %s can be tried, and it keeps failing (%s); the next attempt is in %v. If the job is the cause, cancel it", job, failure, next)
-	case f.Keys > 0:
-		s.Notice = fmt.Sprintf("the jobs of %s wait, because the endpoint refuses them (%s); one is %s", units.Plural(int64(f.Keys), "key"), failure, job)
+	case f.Hanging > 0:
+		s.Notice = fmt.Sprintf("keys with slow requests have %s open, so their other jobs are snoozed to let other keys pass", units.Plural(int64(f.Hanging), "request"))
 	case f.Jobs > 0:
 		s.Notice = fmt.Sprintf("%s will be posted again; the last one to fail was %s (%s)", units.Plural(int64(f.Jobs), "job"), job, failure)
 	}
@@ -77,4 +79,25 @@ func (p *Pusher) down() (n float64) {
 		}
 	}
 	return n
+}
+
+var outageDesc = prometheus.NewDesc("fanfold_push_endpoint_down_seconds",
+	"How long all requests to a queue's endpoint have failed, or 0.", []string{"topic", "group"}, nil)
+
+// outages collects outageDesc for each queue whose jobs this node posts.
+type outages struct{ *Pusher }
+
+func (outages) Describe(out chan<- *prometheus.Desc) { out <- outageDesc }
+
+func (o outages) Collect(out chan<- prometheus.Metric) {
+	for _, found := range o.working.Range {
+		e := found.(*endpoint)
+		var down time.Duration
+		if f := e.flowStatus(); f.Down || f.Alone {
+			down = time.Since(f.Since)
+		}
+		if m, err := prometheus.NewConstMetric(outageDesc, prometheus.GaugeValue, down.Seconds(), e.Queue.Topic, e.Queue.Group); err == nil {
+			out <- m // a group's name may be invalid UTF-8, which no label can have
+		}
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/gateway/push/flow"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -66,7 +67,7 @@ type Worker struct {
 // NewWorker returns a Worker that does not run yet.
 func NewWorker(cfg WorkerConfig) *Worker {
 	w := &Worker{WorkerConfig: cfg, changed: make(chan struct{}, 1), owner: budget.Owner{Part: cfg.Definition}, jobCost: requestBytes}
-	w.mu.flow = flow.New(flow.Config{Most: 1})
+	w.mu.flow = flow.New(time.Now(), flow.Config{Slots: 1})
 	return w
 }
 
@@ -77,7 +78,7 @@ func (w *Worker) Run(taking, posting context.Context) {
 	w.Queues.AwaitResume(taking)
 	for failures := 0; taking.Err() == nil; {
 		room, look, pause := w.room()
-		if room == 0 {
+		if room == 0 && !look {
 			wait.OrWake(taking, min(pause, time.Second), w.changed)
 			continue
 		}
@@ -86,9 +87,9 @@ func (w *Worker) Run(taking, posting context.Context) {
 		var jobs []heldJob
 		var err error
 		looked := false
-		if look > 0 {
+		if look {
 			take.Wait = 0 // other jobs would be the next ones by then
-			take.Max, looked, err = w.skipHeldBack(taking, look)
+			take.Max, looked, err = w.skipHeldBack(taking)
 		}
 		if take.Max > 0 {
 			jobs, err = w.takeForOwner(taking, take)
@@ -109,14 +110,9 @@ func (w *Worker) Run(taking, posting context.Context) {
 	}
 }
 
-// room returns how many jobs to take, and at how many to look before. If none, it is worth asking again after pause.
-func (w *Worker) room() (jobs, look int, pause time.Duration) {
-	c := w.Queues.Config(w.Queue)
-	cfg := flow.Config{Most: w.Most(), Grace: units.Millis(c.PushGraceMillis)}
-	if c.Rate.Jobs > 0 {
-		cfg.Spacing = c.Rate.Per / time.Duration(c.Rate.Jobs)
-	}
-	cfg.HasRate = c.Rate.Jobs > 0 || c.KeyRate.Jobs > 0
+// room returns how many jobs to take, and whether to look at the next ones first. If neither, it is worth asking again after pause.
+func (w *Worker) room() (jobs int, look bool, pause time.Duration) {
+	cfg := flow.Config{Slots: w.Most(), Grace: units.Millis(w.Queues.Config(w.Queue).PushGraceMillis)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.flow.Config = cfg
@@ -136,8 +132,8 @@ func (w *Worker) take(ctx context.Context, take queueapi.Take) ([]heldJob, error
 }
 
 // skipHeldBack looks at the next jobs, and delays those that the flow holds back. It returns how many of the others to take.
-func (w *Worker) skipHeldBack(ctx context.Context, most int) (take int, looked bool, _ error) {
-	jobs, err := w.takeForOwner(ctx, queueapi.Take{Max: most, Wait: queueapi.MaxWait, Look: true})
+func (w *Worker) skipHeldBack(ctx context.Context) (take int, looked bool, _ error) {
+	jobs, err := w.takeForOwner(ctx, queueapi.Take{Max: queueapi.MaxBatch, Wait: queueapi.MaxWait, Look: true})
 	w.mu.Lock()
 	waits, take := w.mu.flow.Look(time.Now(), flowJobs(jobs))
 	w.mu.Unlock()
@@ -178,7 +174,7 @@ func flowJobs(jobs []heldJob) []flow.Job {
 	taken := make([]flow.Job, len(jobs))
 	for i := range jobs {
 		j := &jobs[i]
-		taken[i] = flow.Job{Place: flow.Place{Partition: j.Partition, Offset: j.Offset}, Bytes: len(j.Value)}
+		taken[i] = flow.Job{Place: flow.Place{Partition: j.Partition, Offset: j.Offset}, Bytes: len(j.Value), Published: time.UnixMilli(j.Timestamp)}
 		if len(j.Key) > 0 {
 			taken[i].Key = xxhash.Sum64(j.Key)
 		}
@@ -203,6 +199,9 @@ func (w *Worker) end(request *flow.Request, r Result) queueapi.Outcome {
 		return r.Outcome
 	}
 	o := outcomeOf(how)
+	if r.Reason == queuewire.RanTooLong { // the queue would count a snooze after that time
+		o = queueapi.Outcome{Verdict: queueapi.Excuse, Time: how.Delay}
+	}
 	o.Reason = r.Reason
 	o.Error = r.Error
 	return o

@@ -47,6 +47,10 @@ const (
 	// These count like a Release, and differ from it only in the history. Release 0.5 does not know them.
 	WorkerLeft Verdict = 18 // in an orderly way
 	WorkerLost Verdict = 19
+
+	// Excuse is a Snooze that does not count even after the queue's maximum running time. Only the broker's own pusher
+	// uses it, for a timeout that may be an outage. An earlier release takes it for a Return, which does not count either.
+	Excuse Verdict = 20
 )
 
 // Extends reports whether the caller keeps the job.
@@ -105,9 +109,10 @@ func (o Outcome) acknowledgement() (share.Type, share.Options) {
 		return share.Renew, share.Options{Lock: o.Time, ShuttingDown: true, Interrupted: true}
 	case ExtendInShutdown:
 		return share.Renew, share.Options{Lock: o.Time, ShuttingDown: true}
-	case Snooze, Postpone:
+	case Snooze, Postpone, Excuse:
 		return share.Snooze, share.Options{
 			Delay: o.Time, InPlace: o.Verdict == Postpone, Refused: true, Reason: o.Reason, Error: o.Error, NotStarted: o.NotStarted,
+			Excused: o.Verdict == Excuse,
 		}
 	}
 	return share.Release, share.Options{NotStarted: true}

@@ -35,6 +35,7 @@ const (
 	Return           = lease.Return
 	Snooze           = lease.Snooze
 	Postpone         = lease.Postpone
+	Excuse           = lease.Excuse
 	Abandon          = lease.Abandon
 	ExtendStarted    = lease.ExtendStarted
 	ExtendInShutdown = lease.ExtendInShutdown

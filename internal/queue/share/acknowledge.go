@@ -61,6 +61,8 @@ type Options struct {
 	InPlace bool
 	// Refused is for Snooze: Reason says why the work could not be done for now.
 	Refused bool
+	// Excused is for Snooze: the delivery does not count even if it has exceeded Config.MaxRunning.
+	Excused bool
 	// Deaf says that the worker cannot be told of a stop, as over AMQP. So a cancelled record stays with it until it
 	// answers or has run for too long, and its acceptance counts for a record that has run for too long, while it has the lock.
 	Deaf bool

@@ -196,6 +196,9 @@ func (p *Partition) endStopped(r *run, s span, t Type, o *Options) {
 		p.endAttempt(s.first, s.last, queuewire.OutcomeCancelled, o)
 	case t == Release && o.NotStarted: // the time was spent in a prefetch
 		p.acknowledge(s.first, s.last, t, o)
+	case t == Snooze && o.Excused:
+		p.counters.Overran += records
+		p.endAttempt(s.first, s.last, queuewire.OutcomeSnoozed, o)
 	case t == Reject:
 		p.counters.Overran += records
 		reason := strings.TrimSuffix(queuewire.RanTooLong+"; "+o.Reason, "; ")

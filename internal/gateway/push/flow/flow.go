@@ -1,23 +1,38 @@
 package flow
 
-import "time"
+import (
+	"maps"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
+)
 
 const (
-	// searchBudget limits the jobs that are skipped for one probe of the endpoint. A take counts as takeWeight more.
-	searchBudget = 10_000
-	takeWeight   = 10
-	// mostLookedAt limits the jobs of one look.
-	mostLookedAt = 100
-	// healthyFor is how long the success of a key without failures shows that others have a trouble of their own.
-	healthyFor = 10 * time.Second
+	// freeFailures is how often a job may fail in a way that could be an outage before such a failure can count.
+	freeFailures = 2
+	// downAfter is the least number of failures in a row after which the endpoint gets only probes.
+	downAfter = 16
+	// firstPause and longestPause bound the backoff of jobs and of probes.
+	firstPause   = time.Second
+	longestPause = 30 * time.Second
+	// probeLead is how much earlier the chosen probe comes back than the jobs that were skipped for it.
+	probeLead = 200 * time.Millisecond
+	// longestFollowed is the longest Retry-After that delays the next probe, and not only its own job.
+	longestFollowed = 2 * time.Minute
+	// mostJobs limits the failed jobs and the keys that are remembered, and the jobs that are skipped for one probe.
+	mostJobs = 10_000
+	// skipBytes makes a large job count as several when it is skipped, because the queue has to read it.
+	skipBytes = 10_000
+	// forgetAfter is when a failed job that has not come back is assumed to be cancelled or a dead letter.
+	forgetAfter = 2 * time.Hour
 )
+
+var backoff = wait.Backoff{First: firstPause, Max: longestPause}
 
 // Config has the queue's settings. It may change between calls.
 type Config struct {
-	Most    int           // open requests; at least 1
-	Spacing time.Duration // between two jobs at the queue's rate; 0: it has none
-	Grace   time.Duration // how long failures of 502 and above are an outage if nothing else can be tried
-	HasRate bool          // the queue or its keys have one, which each job that is taken in vain uses up
+	Slots int           // the most open requests; at least 1
+	Grace time.Duration // how long a job's failures may be taken for an outage
 }
 
 // Place names a job.
@@ -26,30 +41,25 @@ type Place struct {
 	Offset    int64
 }
 
-// Job is a job that the caller has taken.
+// Job is a job that the caller has taken or looked at.
 type Job struct {
 	Place
-	Key   uint64 // a hash; 0: it has none
-	Bytes int
+	Key       uint64 // a hash; 0 if the job has no key
+	Bytes     int
+	Published time.Time
 }
 
 // Request is an attempt for which the caller must call End.
 type Request struct {
-	job      Job
-	began    time.Time
-	event    int64
-	failures int // of its job so far
-
-	// The breakers that it has passed, with their pauses if it is their probe. key may be nil.
-	lane                *breaker
-	key                 *key
-	lanePause, keyPause *pause
+	job   Job
+	began event
+	probe bool
 }
 
-// Wait says how a job goes back to the queue without using up a delivery.
+// Wait says how a job goes back to the queue without counting as an attempt.
 type Wait struct {
 	Delay  time.Duration // 0: it is ready at once
-	Behind bool          // it goes behind the jobs that wait
+	Behind bool          // it goes behind the jobs that are waiting
 }
 
 // Choice is what to do with a job: post it if there is a Request, or else let it wait.
@@ -58,67 +68,122 @@ type Choice struct {
 	Wait
 }
 
-// key is the breaker of a key whose jobs have failed lately.
-type key struct {
-	breaker
-	failedAt   time.Time
-	event      int64 // of that failure
-	job        Place // likewise
-	firstEvent int64 // of its failures in a row
-	several    bool  // different jobs have failed
+// event numbers the starts and ends of requests from 1. Times could not order them, because several may be equal.
+type event int64
+
+// failedJob is a job that has failed and is not finished yet.
+type failedJob struct {
+	failures int       // of any kind; they set its backoff
+	failed   event     // its last failure
+	due      time.Time // when it should come back
+
+	// These describe its current series of failures that could be an outage. A 429 or a refused connection ends it.
+	unclear      int
+	unclearSince time.Time
+}
+
+// keyRecord has the recent results of a key.
+type keyRecord struct {
+	worked    bool  // one of its jobs has succeeded, or may have before the Flow began
+	succeeded event // the latest start of such a request
+	failing   bool  // its last result was a failure
+	timedOut  bool  // that failure was a timeout
+}
+
+// busyKey is a key with open requests.
+type busyKey struct {
+	open        int
+	silentSince time.Time // when one of them last ended, or else when the first began
 }
 
 // Flow is what is known about the endpoint of one queue. It is not safe for concurrent use.
 type Flow struct {
 	Config
+	began  time.Time
+	events event
 
-	endpoint, retries breaker
-	keys              map[uint64]*key
-	suspects          map[Place]*suspect
-	forgotAt          time.Time
+	open      int
+	withheld  int       // by how many slots failures have shrunk the window
+	succeeded event     // the latest start of a request that has succeeded
+	recovered time.Time // when a job that had failed before has last succeeded
+	streak    streak
+	nextProbe time.Time // before this, no request starts outside the window
+	search    search
 
-	probes   int  // of the endpoint, ever
-	skipped  int  // of the last take or look
-	searched int  // of searchBudget
-	moveOn   bool // the last search has not reached the end of the queue, so this one makes way for the next
+	jobs       map[Place]*failedJob
+	lastDue    time.Time // when the last failed or skipped job should come back
+	lastFailed Place
+	forgotAt   time.Time
 
-	events      int64 // counts the starts and the failures of requests
-	lastSuccess int64 // the latest start of a request that has succeeded
-	lastUntried int64 // when a job without failures was last seen
-	lastRefusal int64 // the last failure that had nothing to do with its job
-	refusing    bool  // that was the last result
-	streak      streak
-	lastDue     time.Time // when the last of the waiting jobs should come back
+	// When keys is full, it replaces olderKeys. So only keys that were not used for long are forgotten.
+	keys, olderKeys map[uint64]keyRecord
+	busy            map[uint64]busyKey
 
-	odds        odds
-	healthyAt   time.Time     // see healthyFor
-	goodKeys    *[1024]uint64 // some keys that have had a success, by their hashes
-	hanging     hanging
-	failureTook time.Duration // the last one
-	strangerAt  time.Time     // see isStranger
-	lastKey     uint64        // that has failed
-	skipping    lines
-
-	freshFailureAt  time.Time // when a job has last got 502 or above at its first attempt
-	lastRelief      int64     // when a success has last ended a pause after 502 or above
-	acquittedAt     time.Time // when a job has last succeeded after 502 or above
-	innocentStrikes int       // the most that such a job has had lately
-	sampledAt       time.Time // see keepsPlace
+	// The last slot stays empty until reservedUntil, because the next job has the busy key reservedFrom.
+	reservedUntil time.Time
+	reservedFrom  uint64
+	skipping      bool      // the last jobs included one that was skipped
+	skippedUntil  time.Time // when the last job of a hanging key comes back
 }
 
-// New returns the Flow of an endpoint that is well.
-func New(cfg Config) *Flow {
-	return &Flow{Config: cfg, keys: map[uint64]*key{}, suspects: map[Place]*suspect{}, hanging: hanging{open: map[uint64]openRequests{}}}
+// New returns the Flow of a healthy endpoint.
+func New(now time.Time, cfg Config) *Flow {
+	return &Flow{Config: cfg, began: now, jobs: map[Place]*failedJob{}, keys: map[uint64]keyRecord{}, busy: map[uint64]busyKey{}}
 }
 
-// Resume ends all pauses, and forgets all failures.
+// Resume ends all pauses, and forgets the failures of the endpoint and of its jobs.
 func (f *Flow) Resume() {
-	fresh := New(f.Config)
-	fresh.events = f.events
-	fresh.endpoint.open = f.endpoint.open
-	fresh.retries.open = f.retries.open
-	fresh.hanging = f.hanging
-	*f = *fresh
+	f.withheld = 0
+	f.streak = streak{}
+	f.search = search{}
+	f.jobs = map[Place]*failedJob{}
+	f.lastDue = time.Time{}
+	f.skippedUntil = time.Time{}
 }
 
-func (f *Flow) free() int { return max(0, f.Most-f.endpoint.open-f.retries.open) }
+func (f *Flow) nextEvent() event {
+	f.events++
+	return f.events
+}
+
+// key returns the zero record for an unknown key, and for jobs without a key.
+func (f *Flow) key(hash uint64) keyRecord {
+	if k, ok := f.keys[hash]; ok {
+		return k
+	}
+	return f.olderKeys[hash]
+}
+
+func (f *Flow) setKey(hash uint64, k keyRecord) {
+	if hash == 0 {
+		return
+	}
+	if len(f.keys) >= mostJobs/2 {
+		f.olderKeys = f.keys
+		f.keys = map[uint64]keyRecord{}
+	}
+	f.keys[hash] = k
+}
+
+// expect notes when a job should come back.
+func (f *Flow) expect(job Place, due time.Time) {
+	if j := f.jobs[job]; j != nil {
+		j.due = due
+	}
+	if due.After(f.lastDue) {
+		f.lastDue = due
+	}
+}
+
+// forget drops the failed jobs that have not come back, because the queue does not report their end.
+func (f *Flow) forget(now time.Time) {
+	if now.Sub(f.forgotAt) < longestPause {
+		return
+	}
+	f.forgotAt = now
+	keep := forgetAfter
+	if len(f.jobs) >= mostJobs {
+		keep = longestFollowed
+	}
+	maps.DeleteFunc(f.jobs, func(_ Place, j *failedJob) bool { return now.Sub(j.due) > keep })
+}

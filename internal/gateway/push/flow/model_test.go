@@ -13,16 +13,18 @@ const (
 	// takeTime is what a take costs in the model, as a sync does.
 	takeTime      = time.Millisecond
 	maxDeliveries = 5
+	lookSize      = 100
 )
 
 // job is a job of the model. Handlers know whether it is bad, and the Flow does not.
 type job struct {
 	Job
-	bad        bool
-	place      int64 // in the queue
-	published  time.Duration
-	notBefore  time.Duration // by Retry-After
-	deliveries int
+	bad              bool
+	place            int64 // in the queue
+	published        time.Duration
+	notBefore        time.Duration // by Retry-After
+	deliveries       int
+	delayed, blocked bool
 }
 
 // answer is what a handler does with a request.
@@ -38,6 +40,7 @@ type model struct {
 	flow    *Flow
 	handle  handler
 	ordered bool
+	spacing time.Duration // between two jobs at the queue's rate; 0: it has none
 	random  *rand.Rand
 
 	now      time.Duration
@@ -45,16 +48,20 @@ type model struct {
 	ready    sorted.MapField[int64, *job]
 	byKey    map[uint64][]*job // with ordered: the unfinished jobs
 	places   int64
+	lap      []*job // those that have gone behind the jobs up to lapEnd
+	lapEnd   int64
 	nextTake time.Duration
 	open     int
 
 	requests, skips, done, doneBad, dead, counted int
-	countedGood, tooEarly, mostOpen               int
+	countedGood, deadGood, tooEarly, mostOpen     int
 	lastDone, longestWait                         time.Duration
 }
 
 func newModel(most int, handle handler) *model {
-	return &model{flow: New(Config{Most: most, Grace: time.Hour}), handle: handle, random: rand.New(rand.NewPCG(1, 2)), byKey: map[uint64][]*job{}}
+	m := &model{handle: handle, random: rand.New(rand.NewPCG(1, 2)), byKey: map[uint64][]*job{}}
+	m.flow = New(m.clock(), Config{Slots: most, Grace: time.Hour})
+	return m
 }
 
 func (m *model) clock() time.Time { return time.Unix(1e9, 0).Add(m.now) }
@@ -67,7 +74,7 @@ func (m *model) after(d time.Duration, do func()) {
 func (m *model) publish(count int, key uint64, bad bool) {
 	for range count {
 		m.places++
-		j := &job{Job: Job{Place: Place{Offset: m.places}, Key: key}, bad: bad, place: m.places, published: m.now}
+		j := &job{Job: Job{Place: Place{Offset: m.places}, Key: key, Published: m.clock()}, bad: bad, place: m.places, published: m.now}
 		if m.ordered && key != 0 {
 			m.byKey[key] = append(m.byKey[key], j)
 		}
@@ -100,19 +107,20 @@ func (m *model) take() time.Duration {
 	if m.now < m.nextTake {
 		return m.nextTake
 	}
+	m.advanceLap()
 	room, look, after := m.flow.Room(m.clock())
-	if room == 0 || sorted.Map(&m.ready).Len() == 0 {
+	if room == 0 && !look || sorted.Map(&m.ready).Len() == 0 {
 		return m.now + after
 	}
 	m.nextTake = m.now
-	if look > 0 {
-		room = m.look(look)
+	if look {
+		room = m.look(lookSize)
 		m.nextTake += takeTime
 	}
 	if room == 0 {
 		return m.nextTake
 	}
-	if m.flow.Spacing > 0 {
+	if m.spacing > 0 {
 		room = 1
 	}
 	jobs, taken := m.next(room)
@@ -124,7 +132,7 @@ func (m *model) take() time.Duration {
 			m.putBack(jobs[i], c.Wait)
 		}
 	}
-	m.nextTake = max(m.nextTake+takeTime, m.now+m.flow.Spacing)
+	m.nextTake = max(m.nextTake+takeTime, m.now+m.spacing)
 	return m.nextTake
 }
 
@@ -151,15 +159,42 @@ func (m *model) look(most int) (take int) {
 	return take
 }
 
+// putBack follows share/behind.go: a job that goes behind is blocked until no job is ready that was in the queue
+// when the lap began. Then it has its old place again.
 func (m *model) putBack(j *job, w Wait) {
+	j.delayed = true
 	if w.Behind && !m.ordered {
-		m.places++
-		j.place = m.places
+		if len(m.lap) == 0 {
+			m.lapEnd = m.places
+		}
+		j.blocked = true
+		m.lap = append(m.lap, j)
 	}
-	m.after(w.Delay, func() { sorted.Map(&m.ready).Set(j.place, j) })
+	m.after(w.Delay, func() {
+		j.delayed = false
+		m.offer(j)
+	})
+}
+
+func (m *model) offer(j *job) {
+	if !j.delayed && !j.blocked {
+		sorted.Map(&m.ready).Set(j.place, j)
+	}
+}
+
+func (m *model) advanceLap() {
+	if first, _, some := sorted.Map(&m.ready).Min(); some && first <= m.lapEnd {
+		return
+	}
+	for _, j := range m.lap {
+		j.blocked = false
+		m.offer(j)
+	}
+	m.lap = nil
 }
 
 func (m *model) post(j *job, r *Request) {
+	f := m.flow // a test may replace it, as a restart does
 	m.requests++
 	m.open++
 	m.mostOpen = max(m.mostOpen, m.open)
@@ -170,7 +205,7 @@ func (m *model) post(j *job, r *Request) {
 	m.after(a.took*9/10+time.Duration(m.random.Int64N(int64(a.took/5))), func() {
 		m.open--
 		j.notBefore = m.now + a.retryAfter
-		switch w, counts := m.flow.End(m.clock(), r, a.kind, a.retryAfter); {
+		switch w, counts := f.End(m.clock(), r, a.kind, a.retryAfter); {
 		case a.kind == Succeeded:
 			m.succeed(j)
 		case counts || a.kind == Answered:
@@ -203,6 +238,9 @@ func (m *model) nack(j *job, retryAfter time.Duration) {
 		return
 	}
 	m.dead++
+	if !j.bad {
+		m.deadGood++
+	}
 	m.finish(j)
 }
 

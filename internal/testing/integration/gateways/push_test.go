@@ -274,7 +274,7 @@ func TestConcurrencyHoldsForLongRequests(t *testing.T) {
 			}
 			return http.StatusOK
 		})
-		r.publish(numbers(8)...)
+		r.publishWithKey("", "job", 8) // one key would not get the last slot
 		wait.For(r.T.Context(), 10*time.Second)
 		pusher := r.describe().Push.Node
 		r.Node(pusher).Kill(crashfs.DropAll, false)
@@ -342,7 +342,7 @@ func TestThrottledJobLetsOthersPass(t *testing.T) {
 }
 
 func TestJobThatTimesOutAloneDies(t *testing.T) {
-	withPush(t, 1, `,"max_deliveries":2,"push_timeout":"3s","concurrency":1`, func(r *pushRig) {
+	withPush(t, 1, `,"max_deliveries":2,"push_grace":"1m","push_timeout":"3s","concurrency":1`, func(r *pushRig) {
 		r.serve(func(q pushed, _ http.Header) int {
 			if q.body == "hang" {
 				<-q.Context().Done()

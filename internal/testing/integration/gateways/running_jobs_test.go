@@ -392,20 +392,5 @@ func TestCancelledJobDoesNotUndoTheAcksOfAKafkaClient(t *testing.T) {
 	})
 }
 
-func TestPushThatRunsTooLongHasFailed(t *testing.T) {
-	withPush(t, 1, `,"max_running_time":"8s","max_deliveries":2`, func(r *pushRig) {
-		r.serve(func(p pushed, _ http.Header) int {
-			<-p.Context().Done()
-			return http.StatusOK
-		})
-		began := time.Now()
-		r.publish("hangs")
-		r.drain(1)
-		if n := len(r.requests()); n != 2 || time.Since(began) > time.Minute {
-			r.T.Errorf("the job is dead after %d requests and %v", n, time.Since(began))
-		}
-	})
-}
-
 // lost begins the cause with which the context of a stopped handler ends.
 var lost = client.ErrLost.Error() + ": "

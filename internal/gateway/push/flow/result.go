@@ -1,0 +1,149 @@
+package flow
+
+import "time"
+
+// Kind is what the end of a request says about its job and the endpoint.
+type Kind int8
+
+// The kinds.
+const (
+	// Answered is the handler's own verdict on the job, such as 500. The endpoint works.
+	Answered Kind = iota
+	Succeeded
+	// Throttled is 429. It never counts as an attempt.
+	Throttled
+	// Unavailable is 502 and above, or a broken connection. Either the job or the endpoint is at fault.
+	Unavailable
+	// TimedOut is like Unavailable, but the request has occupied its slot for long.
+	TimedOut
+	// Refused has nothing to do with the job: there is no connection. It never counts as an attempt.
+	Refused
+	// CutOff says nothing, because the caller has ended the request.
+	CutOff
+)
+
+// IsFailure reports whether End decides what becomes of the job.
+func (k Kind) IsFailure() bool { return k >= Throttled && k <= Refused }
+
+// streak has the failures that speak against the endpoint, since its last other response.
+type streak struct {
+	failures int
+	inWindow int // those since the window was last halved
+	began    time.Time
+	several  bool // different jobs have failed
+	refused  bool // the last failure was a refused connection
+	down     bool // the endpoint gets only probes
+	probes   int  // that were started
+}
+
+// End notes the result of a request. After a failure it returns how the job waits, unless the failure counts as an attempt.
+func (f *Flow) End(now time.Time, r *Request, kind Kind, retryAfter time.Duration) (w Wait, counts bool) {
+	f.release(now, r.job.Key)
+	switch kind {
+	case CutOff:
+	case Answered, Succeeded:
+		f.answered(now, r, kind)
+	case Refused:
+		f.endpointFailed(now, r, kind, 0)
+		f.expect(r.job.Place, f.nextProbe)
+		if j := f.jobs[r.job.Place]; j != nil {
+			j.unclear = 0
+		}
+	default:
+		return f.failed(now, r, kind, retryAfter)
+	}
+	return Wait{}, false
+}
+
+// answered ends an outage, and widens the window by one slot.
+func (f *Flow) answered(now time.Time, r *Request, kind Kind) {
+	k := f.key(r.job.Key)
+	k.failing = false
+	k.timedOut = false
+	if kind == Succeeded {
+		// The start is the evidence, because a server that shuts down still finishes its older requests.
+		f.succeeded = max(f.succeeded, r.began)
+		k.succeeded = max(k.succeeded, r.began)
+		k.worked = true
+		if f.jobs[r.job.Place] != nil {
+			f.recovered = now
+		}
+	}
+	f.setKey(r.job.Key, k)
+	delete(f.jobs, r.job.Place)
+	f.streak = streak{}
+	f.withheld = max(0, f.Slots-f.window()-1)
+}
+
+// failed applies rules 1 and 2 to the job, and rule 3 to the endpoint.
+func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Duration) (w Wait, counts bool) {
+	k := f.key(r.job.Key)
+	k.failing = true
+	k.timedOut = kind == TimedOut
+	k.worked = k.worked || r.job.Published.Before(f.began) // the key's earlier results are not known here
+	f.setKey(r.job.Key, k)
+
+	j := f.jobs[r.job.Place]
+	if j == nil {
+		j = &failedJob{failed: f.search.passedAt(r.job.Place)}
+	}
+	// The job is at fault if others have succeeded since its last turn. That proves nothing while retries succeed,
+	// because the endpoint then fails by chance, as it does at a rate limit.
+	jobsFault := j.failed != 0 && f.succeeded > j.failed && now.Sub(f.recovered) > longestPause
+	if !jobsFault {
+		f.endpointFailed(now, r, kind, retryAfter)
+	}
+	if kind == Throttled {
+		j.unclear = 0
+	} else {
+		if j.unclear == 0 {
+			j.unclearSince = now
+		}
+		j.unclear++
+		keyIsDown := k.worked && k.succeeded < j.failed
+		counts = j.unclear > freeFailures && (jobsFault && !keyIsDown || now.Sub(j.unclearSince) >= f.Grace)
+	}
+
+	w.Delay = max(backoff.Pause(j.failures), retryAfter)
+	w.Behind = j.failures > 0 || jobsFault || kind == TimedOut
+	j.failures++
+	f.lastFailed = r.job.Place
+	j.failed = f.nextEvent()
+	if len(f.jobs) < mostJobs {
+		f.jobs[r.job.Place] = j
+	} else if f.jobs[r.job.Place] == nil { // it must not take the time of the jobs whose failures can count
+		w = Wait{Delay: max(longestPause, retryAfter), Behind: true}
+	}
+	f.expect(r.job.Place, now.Add(w.Delay))
+	return w, counts
+}
+
+// endpointFailed halves the window after more failures than it has slots. Below one slot, the endpoint is down.
+func (f *Flow) endpointFailed(now time.Time, r *Request, kind Kind, retryAfter time.Duration) {
+	s := &f.streak
+	if s.failures == 0 {
+		s.began = now
+	}
+	s.several = s.several || s.failures > 0 && f.lastFailed != r.job.Place
+	s.refused = kind == Refused
+	s.failures++
+	s.inWindow++
+	switch window := f.window(); {
+	case s.down:
+		// Some limits count refused requests too. The first probe is exempt, because it is simply the next job.
+		if at := now.Add(retryAfter); r.probe && s.probes > 1 && retryAfter <= longestFollowed && at.After(f.nextProbe) {
+			f.nextProbe = at
+		}
+	case s.refused, window == 1 && s.failures >= downAfter:
+		s.down = true
+		f.withheld = f.Slots - 1
+		f.nextProbe = now.Add(firstPause)
+		f.search = search{began: f.nextEvent(), passed: map[int32]int64{}}
+	case s.inWindow > window:
+		s.inWindow = 0
+		f.withheld = f.Slots - window/2
+	}
+}
+
+// window returns how many requests may be open, unless the endpoint is down.
+func (f *Flow) window() int { return max(1, f.Slots-f.withheld) }

@@ -1,0 +1,139 @@
+package flow
+
+import "time"
+
+// Room returns how many jobs to take now, and whether to Look at the next jobs first. If there is no room, the caller
+// asks again after the next End, or after the returned time.
+func (f *Flow) Room(now time.Time) (jobs int, look bool, after time.Duration) {
+	f.forget(now)
+	jobs = f.free(now)
+	if jobs > 0 && f.open+jobs == f.Slots && now.Before(f.reservedUntil) {
+		jobs--
+	}
+	after = firstPause
+	if now.Before(f.nextProbe) {
+		after = min(after, f.nextProbe.Sub(now))
+	}
+	if f.searches() {
+		return jobs, jobs > 0 || now.Before(f.nextProbe) && f.search.skipped < mostJobs, after
+	}
+	return jobs, jobs > 0 && f.skipping, after
+}
+
+// free returns how many requests may start. A probe does not wait for open requests, because these may hang.
+func (f *Flow) free(now time.Time) int {
+	switch {
+	case !f.streak.down && f.open < f.window():
+		return f.window() - f.open
+	case f.open < f.Slots && !now.Before(f.nextProbe):
+		return 1
+	}
+	return 0
+}
+
+// Look says how each job goes back to the queue, and how many of those without a delay the caller takes afterwards.
+func (f *Flow) Look(now time.Time, jobs []Job) (waits []Wait, take int) {
+	waits = f.skip(now, jobs)
+	for _, w := range waits {
+		if w.Delay == 0 {
+			take++
+		}
+	}
+	room, _, _ := f.Room(now)
+	return waits, min(take, room)
+}
+
+// Choose says what to do with each job of a take.
+func (f *Flow) Choose(now time.Time, jobs []Job) []Choice {
+	choices := make([]Choice, len(jobs))
+	for i, w := range f.skip(now, jobs) {
+		switch j := jobs[i]; {
+		case w.Delay > 0, f.free(now) == 0:
+			choices[i].Wait = w
+		case f.hasItsShare(j.Key): // one of its requests will probably end soon, so the job keeps its place
+			f.reservedFrom = j.Key
+			f.reservedUntil = now.Add(firstPause)
+		default:
+			choices[i].Request = f.begin(now, j)
+		}
+	}
+	return choices
+}
+
+// hasItsShare is rule 4: a key with an open request may not take the last slot, nor the last half after a timeout.
+func (f *Flow) hasItsShare(key uint64) bool {
+	kept := 1
+	if f.key(key).timedOut {
+		kept = f.Slots / 2
+	}
+	return f.busy[key].open > 0 && f.Slots-f.open <= kept
+}
+
+// hangs reports whether a key has its share, and is not about to free a slot.
+func (f *Flow) hangs(now time.Time, key uint64) bool {
+	return f.hasItsShare(key) && (f.key(key).timedOut || now.Sub(f.busy[key].silentSince) >= firstPause)
+}
+
+// skip returns a delay for each job that must make way for the jobs behind it.
+func (f *Flow) skip(now time.Time, jobs []Job) []Wait {
+	for _, j := range jobs {
+		if f.searches() && !f.hangs(now, j.Key) {
+			f.consider(j)
+		}
+	}
+	f.skipping = false
+	waits := make([]Wait, len(jobs))
+	for i, j := range jobs {
+		if f.hangs(now, j.Key) {
+			waits[i] = f.waitForKey(now, j)
+		} else if f.searches() {
+			waits[i] = f.waitForProbe(now, j)
+		}
+		if waits[i].Delay > 0 {
+			f.skipping = true
+			f.expect(j.Place, now.Add(waits[i].Delay))
+		}
+	}
+	return waits
+}
+
+// waitForKey returns how the job of a hanging key waits. Such jobs come back one after another, so that a backlog of
+// any size costs no more than mostJobs skips in longestPause. Whole seconds let one call settle many jobs.
+func (f *Flow) waitForKey(now time.Time, j Job) Wait {
+	delay := max(f.skippedUntil.Sub(now), 0) + time.Duration(weightOf(j))*longestPause/mostJobs
+	f.skippedUntil = now.Add(delay)
+	return Wait{Delay: delay.Truncate(firstPause) + firstPause}
+}
+
+func (f *Flow) begin(now time.Time, j Job) *Request {
+	r := &Request{job: j, began: f.nextEvent(), probe: f.streak.down}
+	if r.probe {
+		f.streak.probes++
+		f.search.best = nil
+		f.search.skipped = 0
+	}
+	f.nextProbe = now.Add(backoff.Pause((f.streak.probes - 1) / 2)) // twice for each pause: once by rank, once at random
+	f.open++
+	if j.Key != 0 {
+		k := f.busy[j.Key]
+		if k.open == 0 {
+			k.silentSince = now
+		}
+		k.open++
+		f.busy[j.Key] = k
+	}
+	return r
+}
+
+// release frees the slot of a request.
+func (f *Flow) release(now time.Time, key uint64) {
+	f.open--
+	if open := f.busy[key].open - 1; open > 0 {
+		f.busy[key] = busyKey{open: open, silentSince: now}
+		return
+	}
+	delete(f.busy, key)
+	if key == f.reservedFrom {
+		f.reservedUntil = time.Time{}
+	}
+}

@@ -68,12 +68,11 @@ func (m *adviceMetrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect reads the metrics (prometheus.Collector).
 func (m *adviceMetrics) Collect(ch chan<- prometheus.Metric) {
 	all := m.adviser.all()
+	detailed := len(all) > 0 && len(all) <= int(m.adviser.host.Settings().MetricsDetailLimit)
 	for i := range all {
-		for _, stall := range all[i].Stalls {
-			ch <- prometheus.MustNewConstMetric(m.stalled, prometheus.GaugeValue, 1, host.MetricLabel(all[i].Group), stall.Topic)
-		}
+		m.collectStalls(ch, &all[i], detailed)
 	}
-	if len(all) == 0 || len(all) > int(m.adviser.host.Settings().MetricsDetailLimit) {
+	if !detailed {
 		return
 	}
 	for i := range all {
@@ -85,5 +84,21 @@ func (m *adviceMetrics) Collect(ch chan<- prometheus.Metric) {
 				ch <- prometheus.MustNewConstMetric(n.desc, prometheus.GaugeValue, *v, a.Group, a.Type)
 			}
 		}
+	}
+}
+
+// collectStalls sends 1 for each stalled queue of a group. If detailed is set, it sends 0 for the others.
+func (m *adviceMetrics) collectStalls(ch chan<- prometheus.Metric, a *advice.Advice, detailed bool) {
+	byTopic := map[string]float64{}
+	if detailed && a.Type == kindShare {
+		for _, topic := range a.Topics {
+			byTopic[topic] = 0
+		}
+	}
+	for _, stall := range a.Stalls {
+		byTopic[stall.Topic] = 1
+	}
+	for topic, value := range byTopic {
+		ch <- prometheus.MustNewConstMetric(m.stalled, prometheus.GaugeValue, value, host.MetricLabel(a.Group), topic)
 	}
 }

@@ -119,18 +119,20 @@ func (l *loop) wantStall(cause string) {
 	}
 }
 
-// stallSeries returns how many series of the metric all nodes have.
-func (l *loop) stallSeries() (series int) {
+// stalledByMetric returns the sum of the metric on all nodes.
+func (l *loop) stalledByMetric() (sum float64) {
 	for node := range int32(l.nodes) {
 		families, err := l.Node(node + 1).Metrics().Gather()
 		l.must(err)
 		for _, f := range families {
-			if f.GetName() == "fanfold_queue_stalled" {
-				series += len(f.Metric)
+			for _, m := range f.Metric {
+				if f.GetName() == "fanfold_queue_stalled" {
+					sum += m.GetGauge().GetValue()
+				}
 			}
 		}
 	}
-	return series
+	return sum
 }
 
 // freeze injects a fault of which stall detection knows nothing: the queue's partition stops delivering.
@@ -154,12 +156,12 @@ func TestStallOfUnknownCause(t *testing.T) {
 				l.neverStalls(30 * time.Second)
 				l.advance(reportedWithin - 30*time.Second)
 				l.wantStall("")
-				if n := l.stallSeries(); n != 1 {
-					l.t.Errorf("the metric has %d series", n)
+				if n := l.stalledByMetric(); n != 1 {
+					l.t.Errorf("the metric is %v", n)
 				}
 				thaw()
 				l.advance(25 * time.Second)
-				if d, a := l.describe(1), l.advice(); d.Stall != nil || a.State == advice.Stalled || l.stallSeries() != 0 {
+				if d, a := l.describe(1), l.advice(); d.Stall != nil || a.State == advice.Stalled || l.stalledByMetric() != 0 {
 					l.t.Errorf("after the fault: %+v, %+v", d, a)
 				}
 			})

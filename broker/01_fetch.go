@@ -16,7 +16,6 @@ import (
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/internal/wire"
-	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
@@ -318,7 +317,7 @@ func (f *fetchCall) send(w *answerWriter, k *call) error {
 	if err != nil {
 		return err
 	}
-	return w.sendChunks(chunks, func(tag int) log.Range { return f.items[tag].result.Records })
+	return w.sendChunks(chunks, func(tag int) error { return w.sendRange(f.items[tag].result.Records) })
 }
 
 // confirm replaces errors that may be outdated.

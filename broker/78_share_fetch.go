@@ -21,7 +21,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/wire"
-	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -364,7 +363,7 @@ func (f *shareFetchCall) take(urgency int) (some bool, lower int) {
 		}
 		if it.read && it.partition != nil && next.Limits.MaxRecords > 0 && next.MaxBytes > 0 {
 			it.taken, it.err = it.partition.Take(&next)
-			next.MaxBytes -= it.taken.Records.Len()
+			next.MaxBytes -= it.taken.Bytes()
 			for _, d := range it.taken.Deliveries {
 				next.Limits.MaxRecords -= int(d.Last - d.First + 1)
 				next.Allowance -= d.Last - d.First + 1
@@ -462,7 +461,7 @@ func (f *shareFetchCall) keepIf(it *shareItem, leads bool) {
 		}
 	}
 	it.partition.Return(f.key.member, it.taken.Deliveries)
-	it.taken.Records.Release()
+	it.taken.Release()
 	it.taken, it.err = sharehub.Taken{}, err
 }
 
@@ -473,14 +472,21 @@ func (f *shareFetchCall) send(w *answerWriter, k *call) error {
 	f.answer.ThrottleMillis = k.throttleMillis
 	bytes := 0
 	for i := range f.items {
-		bytes += f.items[i].taken.Records.Len()
+		bytes += f.items[i].taken.Bytes()
 	}
 	f.conn.sentRecords(k.header.ClientID, bytes)
 	chunks, err := f.encode(k.header)
 	if err != nil {
 		return err
 	}
-	return w.sendChunks(chunks, func(tag int) log.Range { return f.items[tag].taken.Records })
+	return w.sendChunks(chunks, func(tag int) error {
+		for part := range f.items[tag].taken.Parts {
+			if err := w.sendRange(part); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // respond builds the answer, with all partitions that have records, errors or
@@ -518,7 +524,7 @@ func (f *shareFetchCall) respond() {
 
 func (f *shareFetchCall) respondItem(it *shareItem, tag int) protocol.ShareFetchPartition {
 	out := protocol.ShareFetchPartition{
-		Index: it.number, RecordBytes: it.taken.Records.Len(), Tag: tag, CurrentLeader: protocol.CurrentLeader{ID: -1, Epoch: -1},
+		Index: it.number, RecordBytes: it.taken.Bytes(), Tag: tag, CurrentLeader: protocol.CurrentLeader{ID: -1, Epoch: -1},
 	}
 	out.Code, out.Message = f.srv.shareError(it.err)
 	out.AcknowledgeCode, out.AcknowledgeMessage = f.srv.shareError(it.ackErr)
@@ -540,7 +546,7 @@ func (f *shareFetchCall) respondItem(it *shareItem, tag int) protocol.ShareFetch
 func (f *shareFetchCall) drop() {
 	f.disarm()
 	for i := range f.items {
-		f.items[i].taken.Records.Release()
+		f.items[i].taken.Release()
 	}
 	// If the fetch has waited, its timer or a partition may still call it.
 	if f.timer != nil || max(cap(f.items), cap(f.keys), cap(f.acquired), cap(f.request.Topics)) > 4*fewPartitions {

@@ -95,12 +95,12 @@ func (w *answerWriter) extendDeadline() error {
 	return w.c.nc.SetWriteDeadline(w.c.writeDeadline)
 }
 
-// sendChunks sends a response whose records are stored in the log. records returns the
-// range for each tag.
-func (w *answerWriter) sendChunks(chunks []protocol.Chunk, records func(tag int) log.Range) (err error) {
+// sendChunks sends a response whose records are stored in the log. sendRecords sends
+// those of one tag.
+func (w *answerWriter) sendChunks(chunks []protocol.Chunk, sendRecords func(tag int) error) (err error) {
 	for i := range chunks {
 		if chunks[i].RecordBytes > 0 {
-			err = w.sendRange(records(chunks[i].Tag))
+			err = sendRecords(chunks[i].Tag)
 		} else {
 			w.buf = append(w.buf, chunks[i].Bytes...)
 		}

@@ -172,6 +172,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 			}
 			return nil, 0, err
 		}
+		p.Fitted(len(a.offsets), a.cut)
 		for _, ack := range a.others {
 			p.Acknowledge(member, []share.Acknowledgement{ack}, func(error) {}) // after an error their locks run out
 		}

@@ -40,10 +40,7 @@ var (
 // A compressed batch does not tell how large its records are. So a take begins with a small allowance for them, and
 // starts over with a fourfold one, and with room for that, whenever the allowance is too small.
 func (l *Leases) readJobs(ctx context.Context, a *takeAnswer, taken *sharehub.Taken) error {
-	stored := 0
-	for part := range taken.Parts {
-		stored += part.Len()
-	}
+	stored := taken.Bytes()
 	empty := *a
 	for allowance, needs := firstAllowance, stored; ; {
 		room, ok := l.roomToRead(ctx, int64(needs))
@@ -88,6 +85,7 @@ type takeAnswer struct {
 	offsets    []int64                 // of the jobs in body
 	begins     []int                   // where each of them begins in body; only kept for listByKey
 	full       bool                    // a job did not fit; later ones are left out too, as they may have its key
+	cut        bool                    // jobs were left out for their size
 	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
 }
 
@@ -226,6 +224,7 @@ func (a *takeAnswer) failBatch(h *record.Header, why error) {
 
 // returnRest gives back the jobs that are not in body, without decoding them.
 func (a *takeAnswer) returnRest() {
+	a.cut = len(a.deliveries) > 0
 	for _, offset := range slices.Sorted(maps.Keys(a.deliveries)) {
 		a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
 	}

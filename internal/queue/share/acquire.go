@@ -93,6 +93,9 @@ type Limits struct {
 	// Find, if not nil, is asked for a seen record that is next, but not in the reading. It reports whether
 	// the caller can deliver it, and the records up to last. Otherwise a fetch ends at such a record.
 	Find func(offset int64) (last int64, ok bool)
+	// ReadOn, if not nil, is asked for more of the log when no seen record is left, and the fetch is not full. It
+	// returns unseen records from first on, and at most up to last. They are delivered only through Find.
+	ReadOn func(first, last int64) (read Reading, ok bool)
 	// Admit, if not nil, is asked before n records with one key are acquired in a group with
 	// Config.KeyLimits. As many are acquired as it returns. If that is 0, the key is held (HoldKey).
 	// If it is negative, no more records are acquired.
@@ -121,7 +124,7 @@ func (p *Partition) Next(now time.Time) (first, last int64, ok bool) {
 	if p.cfg.Paused || p.counts[Acquired] >= int64(p.cfg.MaxAcquired) || p.Full() {
 		return 0, 0, false
 	}
-	if !p.lap.empty() || !p.tail.empty() {
+	if len(p.laps) > 0 {
 		p.advanceLaps()
 	}
 	if p.turns != nil {
@@ -256,7 +259,50 @@ func (a *acquisition) byOffset() {
 	}
 	if !a.full() {
 		a.p.finishAvailable(next, a.read.To-1)
+		a.beyondReading()
 	}
+}
+
+// beyondReading fills the fetch with later records. The ready ones may be far apart, for example if they are retries, or
+// if delayed or blocked records lie between them.
+func (a *acquisition) beyondReading() {
+	p := a.p
+	for next := a.read.To; a.limits.Find != nil && !a.full(); {
+		r := p.firstReady()
+		if r == nil || r.first >= p.seenBelow() {
+			if !a.readOn() {
+				return
+			}
+			continue
+		}
+		first := r.first
+		if first < next { // the deliveries must ascend
+			return
+		}
+		last, ok := a.limits.Find(first)
+		if !ok {
+			return
+		}
+		a.batch(&Read{First: first, Last: last})
+		next = last + 1
+	}
+}
+
+// readOn sees the next unseen records, and reports whether there were any.
+func (a *acquisition) readOn() bool {
+	first, last, ok := a.p.NextUnseen()
+	if !ok || a.limits.ReadOn == nil {
+		return false
+	}
+	read, ok := a.limits.ReadOn(first, last)
+	if !ok {
+		return false
+	}
+	a.p.see(read)
+	if a.p.cfg.ReadsRecords() {
+		a.seen = a.p.seenBelow()
+	}
+	return true
 }
 
 // sort puts the deliveries into the order of their offsets, and joins neighbours.
@@ -354,8 +400,7 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	})
 	a.taken += n
 	a.p.counters.Delivered += n
-	a.p.lap.deliveries -= n
-	a.p.tail.deliveries -= n
+	a.p.delivered += n
 	a.room -= n
 	if k := len(a.out); k > 0 && !a.ended && d.continues(&a.out[k-1]) {
 		a.out[k-1].Last = last

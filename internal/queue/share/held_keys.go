@@ -13,7 +13,7 @@ func (p *Partition) HoldKey(key uint64) {
 	}
 }
 
-// ResumeKey ends HoldKey.
+// ResumeKey ends HoldKey. The key has kept its place among the turns.
 func (p *Partition) ResumeKey(key uint64) {
 	if !p.KeyHeld(key) {
 		return
@@ -22,8 +22,11 @@ func (p *Partition) ResumeKey(key uint64) {
 	delete(t.held, key)
 	for at, ok := t.parked.From(from); ok && lane(at.A).key() == key; at, ok = t.parked.From(from) {
 		t.parked.Remove(at)
-		if first, ok := t.firstStart(lane(at.A)); ok {
-			p.enter(lane(at.A), first)
+		l := lane(at.A)
+		if p.cfg.Fair {
+			t.heads.Add(spill.Pair(headOf(l, at.B)))
+		} else if first, ok := t.firstStart(l); ok {
+			p.enter(l, first)
 		}
 	}
 }
@@ -64,14 +67,23 @@ func (p *Partition) KeyAt(offset int64) (key uint64, last int64, ok bool) {
 	return l.key(), last, last >= offset
 }
 
-// NextKey returns the key of the record that Acquire would deliver next. ok is false if there is none
-// among the records that were seen.
-func (p *Partition) NextKey() (key uint64, ok bool) {
+// NextKeys yields the keys whose turns come next, in that order, among the seen records of the highest priority.
+// The caller may hold a key that it gets.
+func (p *Partition) NextKeys(yield func(key uint64) bool) {
 	if p.turns == nil {
-		return 0, false
+		return
 	}
 	h, _, ok := p.nextTurn()
-	return h.lane().key(), ok
+	priority, some := h.lane().priority(), false
+	for ok && (!some || h.lane().priority() == priority) {
+		key := h.lane().key()
+		if !yield(key) {
+			return
+		}
+		priority = h.lane().priority()
+		some = some || !p.KeyHeld(key)
+		h, _, ok = p.turnFrom(h.after())
+	}
 }
 
 // Deliverable returns how many records are ready and have no key that is held, but no more than most.

@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"slices"
 	"testing"
 	"time"
@@ -108,9 +109,13 @@ func (m *model) logEnd() int64 { return int64(len(m.records)) }
 // off, a record may get its place back early. A lap also waits for the tail of the previous one, and until
 // it can be rotated.
 func (m *model) checkLap() {
-	over := m.p.lap.empty()
+	if m.cfg.Priorities || m.cfg.Fair {
+		m.checkLapsInTurns()
+		return
+	}
+	over := m.laps().lap.empty()
 	if len(m.tail) > 0 {
-		m.checkTail(m.p.tail.empty() || over && len(m.behind) > 0)
+		m.checkTail(m.laps().tail.empty() || over && len(m.behind) > 0)
 	}
 	if len(m.behind) == 0 {
 		return
@@ -124,7 +129,7 @@ func (m *model) checkLap() {
 	}
 	m.tailEnd = 0
 	for offset, behind := range m.behind {
-		if _, ok := m.p.tail.records.within(offset, offset); ok {
+		if _, ok := m.laps().tail.records.within(offset, offset); ok {
 			m.tail[offset] = behind
 		}
 		m.tailEnd = max(m.tailEnd, offset+1)
@@ -132,6 +137,33 @@ func (m *model) checkLap() {
 	clear(m.behind)
 	if len(m.tail) > 0 {
 		m.checkTail(false)
+	}
+}
+
+// laps returns those of a group without priorities.
+func (m *model) laps() *laps { return cmp.Or(m.p.laps[0], &laps{}) }
+
+// checkLapsInTurns checks, after Next, that a record which is due stays behind only while another one with its priority
+// waits. In a fair group, that is one with its key, unless it may have crashed its member.
+func (m *model) checkLapsInTurns() {
+	if m.p.seenBelow() < m.logEnd() {
+		return
+	}
+	for offset := m.p.Start(); offset < m.p.End(); offset++ {
+		r, own := m.p.at(offset), m.lane(offset)
+		if !r.available() || !r.blocked || r.held() || m.cfg.Ordered {
+			continue
+		}
+		shared := m.p.laps[own.priority()]
+		waitsFor := func(other int64) bool { return m.lane(other).priority() == own.priority() }
+		switch {
+		case m.p.keyLaps[own] != nil: // it ends in the key's next turn
+			if _, listed := m.p.turns.firstStart(own); !listed {
+				m.t.Fatalf("offset %d is behind its key, which has no turn to come", offset)
+			}
+		case shared == nil || !m.p.tooEarlyToRotate(&shared.lap) && !slices.ContainsFunc(m.waiting(), waitsFor):
+			m.t.Fatalf("offset %d stays behind, though no record with its priority waits", offset)
+		}
 	}
 }
 
@@ -170,15 +202,15 @@ func (m *model) awaitsRotation() bool {
 	due := func(offset int64) bool {
 		return m.records[offset].status == Available && !m.records[offset].at.After(m.now)
 	}
-	if suspect := m.p.lap.suspect.offset; due(suspect) {
-		return m.p.lap.together && !m.records[suspect].stored
+	if suspect := m.laps().lap.suspect.offset; due(suspect) {
+		return m.laps().lap.together && !m.records[suspect].stored
 	}
 	for offset, behind := range m.behind {
 		if behind && due(offset) {
 			return false
 		}
 	}
-	return m.p.lap.together
+	return m.laps().lap.together
 }
 
 // publish adds a record batch to the log, some with holes in front of them.
@@ -233,6 +265,10 @@ func (m *model) fetch() {
 	}
 	if rapid.Bool().Draw(m.t, "finds other batches") {
 		limits.Find = func(offset int64) (int64, bool) { return offset, m.records[offset].exists }
+		limits.ReadOn = func(first, last int64) (Reading, bool) {
+			more := m.reading(first, last, 3)
+			return more, more.To > first
+		}
 	}
 	total := 0
 	deliveries := m.p.Acquire(m.now, member, read, limits)
@@ -250,7 +286,8 @@ func (m *model) fetch() {
 			}
 			m.inOrder(offset, func(other int64) bool { return limits.SameKey && other < offset && delivered(deliveries, other) })
 			m.inTime(offset)
-			if (m.behind[offset] || m.tail[offset]) && !m.p.wasOrdered {
+			inOneLap := !m.cfg.Priorities && !m.cfg.Fair // otherwise the model does not know when laps end
+			if (m.behind[offset] || m.tail[offset]) && inOneLap && !m.p.wasOrdered {
 				m.t.Fatalf("offset %d is delivered, though it has gone behind the records below %d", offset, m.lapEnd)
 			}
 			if m.deadTopic.records[offset] && !m.deadTopic.again[offset] {

@@ -220,7 +220,8 @@ func (p *Partition) requeue(r *run, s span, outcome queuewire.Outcome, row *rule
 		}
 	})
 	if behind {
-		p.putBehind(s.first, s.last, since, together)
+		reported := outcome == queuewire.OutcomeFailed || outcome == queuewire.OutcomeSnoozed
+		p.putBehind(s, failure{since: since, together: together, reported: reported})
 	}
 }
 

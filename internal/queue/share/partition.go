@@ -99,9 +99,12 @@ type Partition struct {
 	wasOrdered bool   // ordering is or was on, so records may be blocked
 	running    []span // records that were locked when their keys began to matter, or were moved ahead (see unseenRunning)
 	turns      *turns // nil: records are delivered in the order of their offsets
-	lap        lap    // records that have failed often; always empty with order
-	tail       lap    // records of the previous lap that wait for its other records
-	lapStart   int64  // the offset at which the last rotated lap started
+
+	// These hold the records that are behind others (behind.go). With order, there are none.
+	laps      map[uint8]*laps // by priority
+	keyLaps   map[lane]*lap   // only in a fair group
+	behind    spans           // the records of all laps
+	delivered int64           // how many records have been acquired
 
 	expiries    *expiries    // nil: no record expires
 	length      *length      // nil: any number of records may wait
@@ -230,8 +233,7 @@ func (p *Partition) SetConfig(cfg Config) {
 		p.timedOut = 0
 	}
 	if cfg.Ordered || cfg.BehindAfter == 0 {
-		p.endLap(&p.tail)
-		p.endLap(&p.lap)
+		p.endLaps()
 	}
 	if p.cfg = cfg; cfg.Ordered != before.Ordered {
 		p.unseen.add(p.start, p.end-1)

@@ -101,12 +101,14 @@ func (r *run) finish() { *r = run{first: r.first, last: r.last, round: r.round, 
 // runs holds all runs of a partition by their first offset, without gaps. Unlike Partition.at, its
 // methods do not page runs in.
 type runs struct {
-	tree   sorted.MapField[int64, *run]
-	recent *run // a cache: one change looks up the same run many times
+	tree    sorted.MapField[int64, *run]
+	recent  *run  // a cache: one change looks up the same run many times
+	lookups int64 // calls of at
 }
 
 // at returns the run that contains offset, or nil.
 func (s *runs) at(offset int64) *run {
+	s.lookups++
 	if r := s.recent; r != nil && r.first <= offset && offset <= r.last {
 		return r
 	}

@@ -29,7 +29,7 @@ type turns struct {
 	rounds [256]int64 // by priority: the round of the last turn
 
 	held   map[uint64]struct{} // see HoldKey
-	parked *spill.Set          // (lane, 0) for the lanes that have left heads because their key is held
+	parked *spill.Set          // (lane, rank) for the lanes that have left heads because their key is held
 
 	found []spill.Pair // reused by listOffers
 }
@@ -43,6 +43,7 @@ func (p *Partition) configureTurns(before *Config) {
 	if c := &p.cfg; c.Priorities == before.Priorities && c.Fair == before.Fair && c.KeyLimits == before.KeyLimits {
 		return
 	}
+	p.endLaps()
 	if p.turns = nil; !p.cfg.takesTurns() {
 		return
 	}
@@ -61,6 +62,7 @@ func (t *turns) empty(pages *spill.Store) {
 // restartTurns forgets whose turn it is.
 func (p *Partition) restartTurns() {
 	if t := p.turns; t != nil {
+		p.endKeyLaps()
 		t.empty(p.pages)
 		t.offers.add(p.start, t.listedTo-1)
 	}
@@ -86,6 +88,7 @@ func headOf(l lane, rank int64) head {
 }
 
 func (h head) lane() lane  { return laneOf(uint64(h.B)&(1<<keyBits-1), ^uint8(h.A>>keyBits)) }
+func (h head) after() head { return head{A: h.A, B: h.B + 1} }
 func (h head) rank() int64 { return h.A&(1<<keyBits-1)<<8 | h.B>>keyBits }
 
 func fairRank(round, offset int64) int64 { return round<<offsetBits | offset&(1<<offsetBits-1) }
@@ -122,6 +125,7 @@ const mostOffers = 4096
 func (p *Partition) tidyTurns() {
 	t := p.turns
 	if sorted.Map(&p.ready).Len() == 0 && t.starts.Len() > mostOffers && t.err() == nil {
+		p.endKeyLaps()
 		t.empty(p.pages)
 	}
 	if sorted.Map(&t.offers.lasts).Len() > mostOffers {
@@ -241,28 +245,40 @@ func (p *Partition) firstOfLane(l lane) (s span, ok bool) {
 
 // nextTurn returns the lane whose turn it is, and its first ready records. ok is false if no record
 // that was seen can be acquired.
-func (p *Partition) nextTurn() (h head, s span, ok bool) {
+func (p *Partition) nextTurn() (h head, s span, ok bool) { return p.turnFrom(head{}) }
+
+// turnFrom is nextTurn for the lanes whose turns are not before from.
+func (p *Partition) turnFrom(from head) (h head, s span, ok bool) {
 	t, seen := p.turns, p.seenBelow()
 	if seen < t.listedTo {
 		return head{}, span{}, false
 	}
-	p.listOffers(seen)
-	for at, ok := t.heads.From(spill.Pair{}); ok; at, ok = t.heads.From(spill.Pair{}) {
+	for {
+		p.listOffers(seen)
+		at, ok := t.heads.From(spill.Pair(from))
+		if !ok {
+			return head{}, span{}, false
+		}
 		h, l := head(at), head(at).lane()
 		if p.KeyHeld(l.key()) {
 			t.heads.Remove(at)
-			t.parked.Add(spill.Pair{A: int64(l)})
+			t.parked.Add(spill.Pair{A: int64(l), B: h.rank()})
 			continue
 		}
 		s, ready := p.firstOfLane(l)
-		if ready && (p.cfg.Fair || s.first == h.rank()) {
+		switch {
+		case !ready:
+			t.heads.Remove(at)
+			p.endKeyLap(l)
+		case p.keyLapIsOver(l, s.first):
+			p.endKeyLap(l)
+		case p.cfg.Fair || s.first == h.rank():
 			return h, s, true
-		}
-		if t.heads.Remove(at); ready {
+		default:
+			t.heads.Remove(at)
 			p.enter(l, s.first)
 		}
 	}
-	return head{}, span{}, false
 }
 
 // endTurn notes that the lane of h has had a turn of that many records, the last of them at offset.
@@ -279,9 +295,12 @@ func (p *Partition) endTurn(h head, records, offset int64) {
 		}
 		return
 	}
+	round = max(round, t.rounds[l.priority()]) // a key that was held does not make up for the rounds that it has missed
 	t.rounds[l.priority()] = round
 	if _, listed := t.firstStart(l); listed { // otherwise listFound enters it, and it would have two turns
 		t.heads.Add(spill.Pair(headOf(l, fairRank(round+records, offset))))
+	} else {
+		p.endKeyLap(l)
 	}
 }
 
@@ -297,8 +316,8 @@ func (p *Partition) NextPriority() (priority uint8, ok bool) {
 	return 0, false
 }
 
-// fairShares is into how many turns a fair group divides a fetch at most. More would be finer, but a
-// fetch of Kafka has only one part of the log, and so often ends after its first turn.
+// fairShares is into how many turns a fair group divides a fetch at most. More would be finer, but each turn
+// may need a record batch of its own, which a Kafka fetch has to send whole.
 const fairShares = 8
 
 // inTurns acquires records in the order of turns, until the next one cannot be read or has

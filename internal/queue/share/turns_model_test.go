@@ -2,6 +2,7 @@ package share
 
 import (
 	"math"
+	"slices"
 
 	"pgregory.net/rapid"
 )
@@ -21,8 +22,13 @@ func (m *model) drawTurns() {
 
 func (m *model) changeTurns() {
 	if rapid.IntRange(0, 5).Draw(m.t, "seldom") == 0 {
+		before := m.cfg
 		m.drawTurns()
 		m.p.SetConfig(m.cfg)
+		if m.cfg.Priorities != before.Priorities || m.cfg.Fair != before.Fair || m.cfg.KeyLimits != before.KeyLimits {
+			clear(m.behind)
+			clear(m.tail)
+		}
 	}
 }
 
@@ -126,10 +132,33 @@ func (m *model) checkTurns() {
 	if len(m.records)%2 == 0 { // asking changes the index, so it must also work without
 		return
 	}
-	if _, ok := m.p.NextKey(); ok != (len(waiting) > 0) {
-		m.t.Fatalf("there is a next record: %v, with %v waiting", ok, waiting)
-	}
+	m.checkNextKeys(waiting)
 	if got := m.p.Deliverable(math.MaxInt64); m.p.HeldKeys() > 0 && len(waiting) > 0 && got != int64(len(waiting)) {
 		m.t.Fatalf("%d records can be delivered, want %v", got, waiting)
+	}
+}
+
+// checkNextKeys checks that NextKeys has the keys of the waiting records with the highest priority.
+func (m *model) checkNextKeys(waiting []int64) {
+	keys := slices.Collect(m.p.NextKeys)
+	if len(m.p.keyLaps) > 0 || m.cfg.Fair && len(m.behind) > 0 { // a turn may have given records their places back
+		waiting = m.waiting()
+	}
+	highest := uint8(0)
+	for _, offset := range waiting {
+		highest = max(highest, m.lane(offset).priority())
+	}
+	var want []uint64
+	for _, offset := range waiting {
+		if l := m.lane(offset); l.priority() == highest && !slices.Contains(want, l.key()) {
+			want = append(want, l.key())
+		}
+	}
+	if m.cfg.Fair { // the model does not know whose turn it is
+		slices.Sort(keys)
+		slices.Sort(want)
+	}
+	if !slices.Equal(keys, want) {
+		m.t.Fatalf("the next keys are %v, want %v", keys, want)
 	}
 }

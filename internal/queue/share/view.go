@@ -163,3 +163,15 @@ func (p *Partition) reopen(now time.Time, s span, cause Cause, hold time.Duratio
 	p.answers = append(p.answers, token)
 	return false
 }
+
+// Lookups returns how often the indexes have been searched. Tests measure the work for a job by it.
+func (p *Partition) Lookups() int64 {
+	n := p.runs.lookups
+	if o := p.order; o != nil {
+		n += o.lines.Lookups() + o.keys.Lookups()
+	}
+	if t := p.turns; t != nil {
+		n += t.lanes.ranges.Lookups() + t.starts.Lookups() + t.heads.Lookups() + t.parked.Lookups()
+	}
+	return n
+}

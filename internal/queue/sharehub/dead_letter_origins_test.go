@@ -34,7 +34,7 @@ func finishAll(t *testing.T, jobs *testLog, store *testStore, dead DeadLetters, 
 		if err != nil {
 			t.Fatal(err)
 		}
-		taken.Records.Release()
+		taken.Release()
 		for _, d := range taken.Deliveries {
 			ack := share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Reject}}
 			for _, offset := range accepted {

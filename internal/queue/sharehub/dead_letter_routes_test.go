@@ -151,7 +151,7 @@ func rejectAll(t *testing.T, p *Partition) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	taken.Records.Release()
+	taken.Release()
 	for _, d := range taken.Deliveries {
 		p.Acknowledge("a", []share.Acknowledgement{{First: d.First, Last: d.Last, Types: []share.Type{share.Reject}}}, func(error) {})
 	}

@@ -313,7 +313,7 @@ func lettersOf(t *testing.T, seed uint64) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			taken.Records.Release()
+			taken.Release()
 			for _, d := range taken.Deliveries {
 				ack := share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Reject}, Options: share.Options{Reason: "no such customer"}}
 				if random.IntN(3) == 0 {

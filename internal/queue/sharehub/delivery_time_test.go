@@ -100,7 +100,7 @@ func workOnce(t *testing.T, jobs *testLog, store *testStore) (got []int64, held 
 		if len(taken.Deliveries) == 0 {
 			break
 		}
-		taken.Records.Release()
+		taken.Release()
 		for _, d := range taken.Deliveries {
 			stored := make(chan error, 1)
 			p.Acknowledge("a", []share.Acknowledgement{{First: d.First, Last: d.Last, Types: []share.Type{share.Accept}}}, func(err error) { stored <- err })

@@ -213,6 +213,17 @@ func (h *Hub) Len() int {
 	return len(h.mu.partitions)
 }
 
+// Lookups returns the sum of share.Partition.Lookups over all partitions.
+func (h *Hub) Lookups() (sum int64) {
+	h.mu.Lock()
+	all := h.all()
+	h.mu.Unlock()
+	for _, p := range all {
+		p.withShare(func(s *share.Partition) { sum += s.Lookups() })
+	}
+	return sum
+}
+
 // Find returns a share partition if it exists, or else nil.
 func (h *Hub) Find(k share.Key) *Partition {
 	h.mu.Lock()

@@ -37,6 +37,7 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 			err = ErrAbandoned
 		}
 		if err == nil {
+			f.Limits.MaxRecords = p.fitting(f.Limits.MaxRecords)
 			taken, err = p.take(p.hub.now(), &f)
 		}
 		if f.Holder && len(taken.Deliveries) > 0 { // in one write with what it has settled
@@ -281,7 +282,7 @@ func (p *Partition) Watch(longest time.Duration, done func(ready int64, err erro
 // available returns about how many records a fetch could get now. Records that were not read yet
 // count, although they may be delayed or blocked. The caller holds mu.
 func (p *Partition) available(now time.Time) int64 {
-	limits := share.Limits{MaxRecords: 1, Most: math.MaxInt64}
+	limits := share.Limits{Most: math.MaxInt64}
 	if p.leaving.Load() > 0 || p.hub.stopping.Load() || !p.limitFetch(now, &limits) {
 		return 0
 	}

@@ -61,7 +61,7 @@ func (r *rig) fetch(f Fetch) (offsets []int64) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	taken.Records.Release()
+	taken.Release()
 	for _, d := range taken.Deliveries {
 		for offset := d.First; offset <= d.Last; offset++ {
 			offsets = append(offsets, offset)

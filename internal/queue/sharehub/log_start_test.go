@@ -29,7 +29,7 @@ func TestLogStartPassesRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		taken.Records.Release()
+		taken.Release()
 		return taken.Deliveries
 	}
 	say := func(offset int64, what share.Type, delay time.Duration) {

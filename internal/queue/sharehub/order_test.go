@@ -70,7 +70,7 @@ func orderByKey(t *testing.T, seed uint64) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				taken.Records.Release()
+				taken.Release()
 				for _, d := range taken.Deliveries {
 					for offset := d.First; offset <= d.Last; offset++ {
 						if k := keyOf[offset]; offset != next[k] {

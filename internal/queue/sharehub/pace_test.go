@@ -20,7 +20,7 @@ func (r *rig) pacedFetch(member string, pace *Pace) []int64 {
 	if err != nil {
 		r.t.Error(err)
 	}
-	taken.Records.Release()
+	taken.Release()
 	var offsets []int64
 	for _, d := range taken.Deliveries {
 		for offset := d.First; offset <= d.Last; offset++ {

@@ -69,6 +69,7 @@ type Partition struct {
 		deadLetterWriter deadLetterWriter
 		config           share.Config
 		places           places
+		scattered        scattered
 		further          bool  // a fetch stopped reading at scanBytes, and must go on in a new turn
 		memory           int64 // bytes that it takes, as the hub counts them
 		historyBytes     int64 // the size of its histories, as the hub counts it
@@ -108,20 +109,21 @@ type Partition struct {
 	asks        atomic.Bool  // checkTransactions is scheduled or running
 	lock        atomic.Int64 // LockDuration
 	maxRunning  atomic.Int64 // MaxRunning
+	fit         atomic.Int64 // see fitting; 0: all jobs have fitted
 	prioritized atomic.Bool  // the group has priorities
 	leaving     atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
 }
 
-// Taken is what a member gets from one partition.
+// Taken is what a member gets from one partition. It must be released.
 type Taken struct {
 	Deliveries []share.Delivery
-	Records    log.Range // must be released; the batches with the deliveries, and perhaps others
 	// Limited says that there are no deliveries because of a limit of the whole queue.
 	Limited bool
 	// ByKey has the deliveries key by key, if Limits.SameKey has taken them in another order than by offset.
 	ByKey []share.Delivery
 
-	before, after []log.Range // further batches, only for a lease: see Parts
+	main          log.Range   // the batches that were read first: see Parts
+	before, after []log.Range // further batches
 
 	at    time.Time // when they were taken, if the group has a rate: see TooLate
 	ready int64     // for a watch: how many records may be available

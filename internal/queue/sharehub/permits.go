@@ -13,8 +13,10 @@ import (
 
 // In a group with limits, a job is delivered only with permits of the group's limiter (package
 // limiter). A fetch that finds a job and no permit notes what it wants, and waits. permits_ask.go
-// gets the permits, off the lock and for many fetches and keys at a time. A key without a permit is
-// held, so that the jobs of other keys pass.
+// gets the permits, off the lock and for many fetches and keys at a time.
+//
+// Jobs pass those of a key only once that key is known to be at its limit. It is then held. A fetch never passes a
+// key just because the limiter has yet to respond: the permit might lapse before the next fetch, again and again.
 
 // Limiter decides for all partitions of a group. Its methods try until ctx ends.
 type Limiter interface {
@@ -29,6 +31,7 @@ type permit struct {
 	started       int64     // since the last request
 	want          int64     // how many more jobs the waiting fetches would take
 	used          time.Time // when a job last started, or more was granted
+	capped        bool      // the last grant for a waiting fetch was less than it wanted
 }
 
 // permits is the state of a partition whose group has limits, or has had some. Partition.mu guards it.
@@ -43,15 +46,19 @@ type permits struct {
 	byRate bool      // because of the rate
 	// refused has the held keys that the limiter has refused, by the time at which to ask again.
 	refused *sorted.TreeField[refusal]
-	wanted  int      // held keys that wait for an answer
+	wanted  int      // keys that wait for an answer
 	ahead   int      // how many keys are worth asking for at a time
 	resume  []uint64 // held keys that resumeKeys lets go on
 
+	size   int                             // of the last fetch; a watch asks for as many permits, because it leads to a fetch
 	demand int64                           // of the fetch that is being served
 	now    time.Time                       // when the permits were last looked at
 	admit  func(key uint64, n int64) int64 // share.Limits.Admit
 	count  func(key uint64, n int64)       // for share.Partition.CountRunning
 
+	fetched   time.Time // when a fetch last looked for the permits of keys
+	awaited   int64     // the number of the request for whose keys fetches wait; 0: none do
+	answered  time.Time // when that one was answered; zero if a job has been delivered since
 	promised  time.Time // until then the permits are kept for a take that a watch has woken
 	slowSince time.Time // since when all answers have been slow: see TooLate
 
@@ -69,7 +76,7 @@ type refusal struct {
 	key   uint64
 }
 
-// mostKeysAsked is how many keys may wait for an answer.
+// mostKeysAsked is how many keys are asked for at a time.
 const mostKeysAsked = 1000
 
 // configureLimits applies the group's limits. What was granted under other limits no longer counts.
@@ -147,17 +154,15 @@ func (p *Partition) permitted(now time.Time, most int64) int64 {
 		p.mu.flow.atLimit = true
 		return 0
 	}
+	l.fetched = now
 	first, _, some := s.Next(now)
 	if some = some && first < p.stableEnd(); some {
 		l.demand = max(1, min(most*int64(p.mu.line.Len()+1), p.counts().Ready))
 	}
-	keysWait := l.wanted > 0
-	if some && l.limits.Key.On() && (n > 0 || !l.asking) {
-		found, more := p.findPermittedKey()
-		if keysWait = l.wanted > 0 && !found; more {
-			n = 0
-		}
+	if some && l.limits.Key.On() && (n > 0 || !l.asking) && p.awaitsKeys(most) {
+		n = 0
 	}
+	keysWait := !some && l.wanted > 0
 	if keysWait || some && n == 0 {
 		l.queue.want, l.due, p.mu.undecided = l.demand, l.due || !l.asking, true
 	} else if p.unclaimed() {
@@ -166,21 +171,38 @@ func (p *Partition) permitted(now time.Time, most int64) int64 {
 	return n
 }
 
-// findPermittedKey holds the keys without permits until the next job has them. more says that it has
-// stopped because enough keys wait for an answer. The caller holds mu.
-func (p *Partition) findPermittedKey() (found, more bool) {
+// awaitsKeys asks for the permits of the keys whose turns come next, and reports whether a fetch for most jobs has to wait
+// for them. It waits for all keys that it may get to, so that it is full. But right after a response it waits only for the
+// first one, because other keys may keep arriving. The caller holds mu.
+func (p *Partition) awaitsKeys(most int64) (waits bool) {
 	l, s := p.mu.permits, p.mu.share
 	s.CountRunning(l.count)
-	for key, ok := s.NextKey(); ok; key, ok = s.NextKey() {
-		if key == 0 || l.spare(l.keys[key], l.limits.Key) > 0 {
-			return true, false
-		}
-		if !l.wantKey(key) {
-			return false, true
-		}
-		s.HoldKey(key)
+	looks := int(min(most, mostKeysAsked))
+	needs := looks
+	if l.now.Sub(l.answered) < takeWithin {
+		needs = 1
 	}
-	return false, false
+	keys := 0
+	for key := range s.NextKeys {
+		switch k := l.keys[key]; {
+		case key == 0 || l.spare(k, l.limits.Key) > 0:
+		case full(k, l.limits.Key):
+			s.HoldKey(key)
+			continue
+		default:
+			waits = waits || keys < needs
+			if l.wantKey(key) { // the request may as well serve the next fetches
+				looks = min(max(looks, int(l.demand), l.ahead), mostKeysAsked)
+			}
+		}
+		if keys++; keys >= looks {
+			break
+		}
+	}
+	if waits && l.awaited == 0 {
+		l.awaited = l.number + 1
+	}
+	return waits
 }
 
 // full reports whether this partition alone uses all slots, so that asking is of no use.
@@ -188,34 +210,39 @@ func full(k *permit, limit limiter.Limit) bool {
 	return k != nil && limit.Concurrency > 0 && k.running >= limit.Concurrency
 }
 
-// wantKey notes that a key without a permit is about to be held. It returns false if enough keys wait
-// for an answer already.
-func (l *permits) wantKey(key uint64) bool {
-	switch k := l.keys[key]; {
-	case full(k, l.limits.Key), k != nil && k.want > 0:
-	case l.wanted >= min(max(int(l.demand), l.ahead), mostKeysAsked):
+// wantKey adds a key to the next request. It returns false if the key waits for an answer already.
+func (l *permits) wantKey(key uint64) (added bool) {
+	k := l.of(key)
+	if k.want > 0 {
 		return false
-	default:
-		l.of(key).want, l.due = l.demand, true
-		l.wanted++
 	}
+	k.want = max(l.demand, 1)
+	l.wanted++
+	l.due = true
 	return true
 }
 
-// admit returns how many of n jobs of a key may start, and uses their permits. The caller holds mu.
+// admit is share.Limits.Admit. It uses the permits of the jobs that it lets start. The caller holds mu.
 func (p *Partition) admit(key uint64, n int64) int64 {
 	if key == 0 {
 		return n // jobs without a key have no limit of a key
 	}
 	l := p.mu.permits
 	p.mu.share.CountRunning(l.count)
-	if n = min(n, l.spare(l.keys[key], l.limits.Key)); n > 0 {
-		l.start(l.keys[key], l.limits.Key, n)
-		l.ahead++
-	} else if !l.wantKey(key) {
-		return -1 // enough keys wait for an answer
+	k := l.keys[key]
+	if n = min(n, l.spare(k, l.limits.Key)); n > 0 {
+		l.start(k, l.limits.Key, n)
+		l.ahead = min(l.ahead+1, mostKeysAsked)
+		return n
 	}
-	return n
+	if full(k, l.limits.Key) {
+		return 0
+	}
+	l.wantKey(key)
+	if k != nil && k.capped && k.used.Equal(l.now) { // this fetch has used all that the key's limit allows
+		return 0
+	}
+	return -1
 }
 
 // limitFetch lowers the limits of a fetch to what the permits allow, and reports whether that is a job
@@ -228,7 +255,10 @@ func (p *Partition) limitFetch(now time.Time, limits *share.Limits) bool {
 	if limits.Most <= 0 {
 		limits.Most = math.MaxInt64
 	}
-	n := p.permitted(now, min(int64(limits.MaxRecords), limits.Most))
+	if limits.MaxRecords > 0 { // otherwise it is a watch
+		l.size = int(min(int64(limits.MaxRecords), limits.Most))
+	}
+	n := p.permitted(now, int64(max(l.size, 1)))
 	if n > 0 && !limits.Looks { // a look waits for a permit, so that it comes just before a start, but uses none
 		limits.Most, limits.Admit = min(limits.Most, n), l.admit
 	}
@@ -242,6 +272,8 @@ func (p *Partition) delivered(f *Fetch, deliveries []share.Delivery) (at time.Ti
 	if l == nil || !l.limits.On() || f.Limits.Looks {
 		return at
 	}
+	l.awaited = 0
+	l.answered = time.Time{}
 	for _, d := range deliveries {
 		l.start(&l.queue, l.limits.Queue, d.Last-d.First+1)
 	}
@@ -249,6 +281,27 @@ func (p *Partition) delivered(f *Fetch, deliveries []share.Delivery) (at time.Ti
 		at = time.Now()
 	}
 	return at
+}
+
+// fitting returns how many of most jobs a lease should acquire. Compressed jobs may turn out not to fit into the response.
+// They go back, but have used up their part of a rate. So under a rate, a lease takes only about as many jobs as have fitted
+// before. The caller holds mu.
+func (p *Partition) fitting(most int) int {
+	limits := &p.mu.config.Limits
+	if fit := int(p.fit.Load()); fit > 0 && (limits.Queue.Rate > 0 || limits.Key.Rate > 0) {
+		return min(most, fit)
+	}
+	return most
+}
+
+// Fitted says how many jobs a response has, and whether others were left out for their size.
+func (p *Partition) Fitted(jobs int, cut bool) {
+	switch fit := p.fit.Load(); {
+	case cut:
+		p.fit.Store(int64(jobs))
+	case fit > 0 && int64(jobs) >= fit: // the jobs may have become smaller
+		p.fit.Store(fit + 1 + fit/8)
+	}
 }
 
 // onTime is how long jobs may always take from the partition to the answer.
@@ -287,7 +340,7 @@ func (p *Partition) resumeKeys(l *permits) {
 	s.CountRunning(l.count)
 	for r, ok := sorted.Tree(l.refused).Min(); ok && r.until <= l.now.Sub(l.began); r, ok = sorted.Tree(l.refused).Min() {
 		sorted.Tree(l.refused).Delete(r)
-		s.ResumeKey(r.key)
+		p.retryKey(r.key)
 	}
 	for _, key := range l.resume {
 		s.ResumeKey(key)
@@ -300,6 +353,18 @@ func (p *Partition) resumeKeys(l *permits) {
 				l.retry = time.Time{}
 			}
 		}
+	}
+}
+
+// retryKey is called when the refusal of a key has ended. While fetches come, the key stays held until it has a permit.
+// Keys that are refused again and again would otherwise keep all fetches waiting. The caller holds mu.
+func (p *Partition) retryKey(key uint64) {
+	l, s := p.mu.permits, p.mu.share
+	inDemand := l.now.Sub(l.fetched) < undecidedWait
+	if inDemand && s.KeyHeld(key) && l.wanted < mostKeysAsked && !full(l.keys[key], l.limits.Key) {
+		l.wantKey(key)
+	} else {
+		s.ResumeKey(key)
 	}
 }
 

@@ -90,6 +90,9 @@ func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool)
 	}
 	if limit.Rate > 0 && (u.Waits || k.starts > 0 || l.now.Sub(k.used) < reportEvery && r.Linger > 0) {
 		u.WantStarts = max(k.want, 3*k.started) // enough until the answer to the next report
+		if k.started > 0 {
+			u.WantStarts = max(u.WantStarts, l.demand) // and for a full fetch
+		}
 	}
 	if k.started = 0; u == (limiter.Use{Key: key}) {
 		return k.running > 0
@@ -115,9 +118,14 @@ func (p *Partition) granted(r *limiter.Request, grants []limiter.Grant, err erro
 		p.discard(protocol.Errorf(kerr.KafkaStorageError, "the limits of the share group cannot be reached: %v", err))
 		return
 	case r.Limits != l.limits:
+		l.awaited = 0
 		return // the next request is due
 	}
 	l.until = l.asked.Add(limiter.Validity)
+	if r.Number == l.awaited {
+		l.awaited = 0
+		l.answered = l.now
+	}
 	for i, g := range grants {
 		u := &r.Uses[i]
 		k := l.of(u.Key)
@@ -127,30 +135,35 @@ func (p *Partition) granted(r *limiter.Request, grants []limiter.Grant, err erro
 		k.slots, k.starts = g.Slots, max(0, g.Starts-k.started)
 		l.changed = l.changed || max(g.Slots, g.Starts, u.Slots, u.Starts) > 0
 		if u.Waits {
-			l.endWait(u.Key, k, g)
+			k.capped = g.Slots < u.WantSlots || g.Starts < u.WantStarts
+			p.endWait(u.Key, k, g)
 			p.mu.flow.addAnswer(u.Key, g)
 		}
 	}
 	l.queue.want = 0 // the fetches that still wait say so again
 }
 
-// endWait takes the answer for a key that a fetch waits for.
-func (l *permits) endWait(key uint64, k *permit, g limiter.Grant) {
+// endWait takes the answer for a key that a fetch waits for. The caller holds mu.
+func (p *Partition) endWait(key uint64, k *permit, g limiter.Grant) {
+	l, s := p.mu.permits, p.mu.share
 	k.want = 0
-	switch {
-	case key == limiter.WholeQueue && g.Wait > 0:
-		l.retry, l.byRate = l.now.Add(g.Wait), g.Rate
-	case key == limiter.WholeQueue:
+	if key == limiter.WholeQueue {
 		l.retry = time.Time{}
-	case g.Wait > 0:
-		sorted.Tree(l.refused).Set(refusal{l.now.Sub(l.began) + g.Wait, key})
-		if l.wanted--; g.Rate {
-			l.ahead = min(l.ahead+2, mostKeysAsked) // many more keys may have used up their rate
+		if g.Wait > 0 {
+			l.retry, l.byRate = l.now.Add(g.Wait), g.Rate
 		}
-	default:
-		l.resume = append(l.resume, key)
-		l.wanted--
+		return
 	}
+	l.wanted--
+	if g.Wait == 0 {
+		l.resume = append(l.resume, key)
+		return
+	}
+	if !s.KeyHeld(key) {
+		l.ahead = min(l.ahead+2, mostKeysAsked) // many more keys may be at their limits
+	}
+	s.HoldKey(key)
+	sorted.Tree(l.refused).Set(refusal{l.now.Sub(l.began) + g.Wait, key})
 }
 
 // deadline returns when the permits need a tick, or at if that is earlier. ok says whether at is set.

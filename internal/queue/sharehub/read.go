@@ -163,9 +163,8 @@ func headers(r log.Range, pos int, buf []byte, f func(h *record.Header, pos int)
 // reference.
 func (k *logScan) part(r log.Range, deliveries []share.Delivery) log.Range {
 	from, to := r.Len(), 0
-	first, last := deliveries[0].First, deliveries[len(deliveries)-1].Last
-	for i, b := range k.reading.Batches {
-		if b.Last >= first && b.First <= last {
+	for i := range k.reading.Batches {
+		if b := &k.reading.Batches[i]; delivers(deliveries, b.First, b.Last) {
 			from, to = min(from, k.begins[i]), max(to, k.ends[i])
 		}
 	}

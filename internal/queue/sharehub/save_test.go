@@ -85,7 +85,7 @@ func acceptEach(t *testing.T, hub *Hub, jobs *testLog) (p *Partition, answers ch
 	if err != nil {
 		t.Fatal(err)
 	}
-	taken.Records.Release()
+	taken.Release()
 	answers = make(chan error, jobs.HighWatermark())
 	for offset := range jobs.HighWatermark() {
 		p.Acknowledge("a", []share.Acknowledgement{{First: offset, Last: offset, Types: []share.Type{share.Accept}}}, func(err error) { answers <- err })

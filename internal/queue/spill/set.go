@@ -30,6 +30,7 @@ type Set struct {
 	recent, next          *leaf                    // a cache for leafOf: a leaf and the one after it; nil after leaves has changed
 	leafPairs, openLeaves int
 	len                   int
+	lookups               int64
 	unused                []Pair // memory for the next leaf that is opened
 	buf                   []byte
 	err                   error
@@ -132,6 +133,7 @@ func (s *Set) Remove(p Pair) {
 
 // From returns the first pair that is not below p.
 func (s *Set) From(p Pair) (_ Pair, ok bool) {
+	s.lookups++
 	l := s.leafOf(p)
 	if l == nil {
 		l, _ = sorted.Tree(s.leaves).Min()
@@ -214,3 +216,6 @@ func (s *Set) opened(l *leaf) {
 	}
 	s.unused, oldest.pairs = oldest.pairs, nil
 }
+
+// Lookups returns how often From has been called.
+func (s *Set) Lookups() int64 { return s.lookups }

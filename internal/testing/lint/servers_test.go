@@ -22,6 +22,7 @@ func TestFewTestBinariesLinkTheServer(t *testing.T) {
 		"internal/testing/integration/services",
 		"internal/testing/released",
 		"internal/testing/simtest",
+		"internal/testing/simtest/combinations",
 		"internal/testing/simtest/scaling",
 	}
 	list := exec.CommandContext(t.Context(), "go", "list", "-tags=processes", "-test", "-f", `{{.ImportPath}} {{join .Deps " "}}`, "./...")

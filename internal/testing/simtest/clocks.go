@@ -45,10 +45,13 @@ func (c *Cluster) advanceQueues(d time.Duration) {
 	}
 }
 
-// StepClock sets the wall clock of a node's queues forward or back, until the node starts again.
-func (n *Node) StepClock(d time.Duration) {
+// Hub returns the share partitions of the node's newest process.
+func (n *Node) Hub() *sharehub.Hub {
 	c := &n.cluster.clocks
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.hubs[n.ID].StepClock(d)
+	return c.hubs[n.ID]
 }
+
+// StepClock sets the wall clock of a node's queues forward or back, until the node starts again.
+func (n *Node) StepClock(d time.Duration) { n.Hub().StepClock(d) }

@@ -1,0 +1,54 @@
+package combinations
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/testing/simnet"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
+	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
+)
+
+func TestSettingsInAnyCombination(t *testing.T) {
+	eachSeed(t, longtest.Seed(t), longtest.Count(t, 10, 60, 2000), func(t *testing.T, seed uint64) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		// Calls on a single node take no virtual time, so only a cluster shows what happens while one is under way.
+		cluster := simtest.Config{Seed: seed, Nodes: pick(rng, 1, 3), Network: simnet.Config{MaxDelay: 2 * time.Millisecond}}
+		simrig.Run(t, cluster, func(r *simrig.Rig) {
+			s := begin(r, rng, drawSettings(rng, true), drawWorkload(rng))
+			defer s.end()
+			s.run(100)
+			s.drain()
+		})
+	})
+}
+
+// Jobs that do not fit into a response go back to the queue. They must not use up its rate.
+func TestLargeCompressedJobsGetTheWholeRate(t *testing.T) {
+	simrig.Run(t, simtest.Config{Seed: longtest.Seed(t), Nodes: 1}, func(r *simrig.Rig) {
+		const jobs = 160
+		s := begin(r, nil, map[string]string{setting.Rate: "40/10s"}, workload{partitions: 1})
+		producer, err := kgo.NewClient(kgo.SeedBrokers(r.Addresses()...), kgo.Dialer(r.ClientHost(1).Dialer()))
+		s.Must(err)
+		defer producer.Close()
+		for range jobs {
+			s.Must(producer.ProduceSync(r.T.Context(), &kgo.Record{Topic: queue.Topic, Value: make([]byte, 300<<10)}).FirstErr())
+		}
+		delivered := 0
+		for end := time.Now().Add(35 * time.Second); time.Now().Before(end); {
+			b := &batch{node: 1, max: 100, wait: time.Second}
+			s.Must(s.takeLease(b))
+			s.Must(b.respond(slices.Repeat(allOutcomes[:1], len(b.places))))
+			delivered += len(b.places)
+		}
+		if delivered < jobs*2/3 {
+			t.Errorf("four periods have delivered %d jobs, and allow %d", delivered, jobs)
+		}
+	})
+}

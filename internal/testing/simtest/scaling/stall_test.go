@@ -174,7 +174,7 @@ func TestTrickleIsAStall(t *testing.T) {
 	for _, name := range []string{"AMQP", "HTTP", "Kafka"} {
 		t.Run(name, func(t *testing.T) {
 			s := protocols[name]
-			s.settings = `,"key_concurrency":2,"key_rate":"100/1s","concurrency":10`
+			s.settings = `,"fair":true,"key_concurrency":2,"key_rate":"100/1s","concurrency":10`
 			simulate(t, s, func(l *loop) {
 				l.jobTime.Store(int64(200 * time.Millisecond))
 				l.beginWith(1)
@@ -233,7 +233,7 @@ var notStalled = []struct {
 }{
 	{"busy workers", "", time.Hour, (*loop).publishBacklog},
 	{"slow workers", "", 3 * time.Second, (*loop).publishBacklog},
-	{"slow workers with key limits", `,"key_concurrency":1`, 3 * time.Second, func(l *loop) { l.publishKeys(500, 500, "") }},
+	{"slow workers with key limits", `,"fair":true,"key_concurrency":1`, 3 * time.Second, func(l *loop) { l.publishKeys(500, 500, "") }},
 	{"idle workers keep up", "", 0, func(l *loop) {
 		for range 90 {
 			l.publish(3)

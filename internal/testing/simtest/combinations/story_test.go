@@ -275,6 +275,9 @@ func (s *story) received(b *batch, before []eligible, prompt bool) {
 			m.fail(j, now)
 		}
 		j.lockedTo = now.Add(b.lock + slack)
+		if b.paced { // such a member may have to work through the jobs of each node
+			j.lockedTo = now.Add(b.lock*time.Duration(s.Nodes) + slack)
+		}
 		m.starts = append(m.starts, start{j.key, now})
 	}
 	allowed := b.lock

@@ -11,8 +11,6 @@ import (
 // and a quarter of what its user has. Owners that have much stop first, and so leave room for those that have little.
 // Likewise large claims leave room for small ones.
 //
-// Claims for a prefetch leave a quarter of the budget to the others, however many owners make them.
-//
 // A claim of more than an eighth may overdraw the budget, one at a time. Otherwise it might never get its room.
 type Fair struct {
 	size        int64
@@ -32,8 +30,6 @@ type Fair struct {
 type Owner struct {
 	User string
 	Part string // such as a queue or a connection; it may be empty
-	// Prefetch says that the room is for work that nobody waits for yet, so it may be kept for a long time.
-	Prefetch bool
 }
 
 type fairWaiter struct {
@@ -81,17 +77,9 @@ func (f *Fair) Fits(owner Owner, bytes int64) int {
 	return max(1, int((f.spare(owner)-f.margin(bytes)+each)/each))
 }
 
-// freeFor returns the free bytes that an owner may compete for. The caller holds mu.
-func (f *Fair) freeFor(owner Owner) int64 {
-	if owner.Prefetch {
-		return f.mu.free - f.size/4
-	}
-	return f.mu.free
-}
-
 // spare returns the free bytes that an owner need not leave to others. The caller holds mu.
 func (f *Fair) spare(owner Owner) int64 {
-	return f.freeFor(owner) - f.mu.held[owner]/2 - f.mu.byUser[owner.User]/4
+	return f.mu.free - f.mu.held[owner]/2 - f.mu.byUser[owner.User]/4
 }
 
 // margin returns the spare bytes that a claim needs.
@@ -99,7 +87,7 @@ func (f *Fair) margin(bytes int64) int64 { return max(bytes, min(spareClaims*byt
 
 // fits asks less for an owner's first claim, or the small claims of others could keep it out for ever. The caller holds mu.
 func (f *Fair) fits(owner Owner, bytes int64) bool {
-	if f.mu.held[owner] == 0 && f.freeFor(owner)-f.mu.byUser[owner.User]/8 >= bytes+f.size/32 {
+	if f.mu.held[owner] == 0 && f.mu.free-f.mu.byUser[owner.User]/8 >= bytes+f.size/32 {
 		return true
 	}
 	return f.spare(owner) >= f.margin(bytes)

@@ -116,17 +116,3 @@ func TestAllRoomComesBack(t *testing.T) {
 		}
 	})
 }
-
-func TestPrefetchesLeaveAReserve(t *testing.T) {
-	for _, bytes := range []int64{128 << 10, 1 << 20, 8 << 20, 16 << 20} {
-		f := NewFair(96 << 20)
-		for queue := range 1000 {
-			for claimed := true; claimed; {
-				claimed = f.Claim(Owner{Part: fmt.Sprint(queue), Prefetch: true}).Try(bytes)
-			}
-		}
-		if f.Used() == 0 || !f.Claim(Owner{Part: "0"}).Try(16<<20) {
-			t.Errorf("prefetches of %d bytes take %d, and leave no room for the largest message", bytes, f.Used())
-		}
-	}
-}

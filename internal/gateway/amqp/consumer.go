@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -43,7 +42,6 @@ type consumer struct {
 
 	started, ended bool
 	lacksMemory    bool
-	endMemoryWait  context.CancelFunc // set while it waits for the memory to prefetch a message
 	unacked        int
 	lastTag        uint64    // of its last delivery
 	nextTurn       time.Time // until then the reader does not wait for its queue, which had nothing

@@ -59,6 +59,7 @@ type Gateway struct {
 	streamConsumers atomic.Int32
 	strangers       gateway.Strangers
 	inMemory        atomic.Int64 // bytes of messages in exclusive queues, and of direct replies
+	parked          atomic.Int64 // bytes of output on the disk (output_parking.go)
 	behind          atomic.Int32 // connections that are behind (readers.go), and other nodes that have some
 	remotes         remotes
 	outboxes        outboxes

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 
 // Limits of the bytes that wait for a client which does not read.
@@ -16,15 +17,25 @@ const (
 
 // pieceBytes is the size at which the output continues in a new buffer. Each buffer is freed when it is written,
 // so a client that stops reading in the middle of a large message holds only the rest of that message.
-const pieceBytes = 256 << 10
+const pieceBytes = 128 << 10
 
 // maxBacklog returns the backlog above which the connection is not read.
 func (c *conn) maxBacklog() int { return 2*fullBacklog + c.g.batchLimit() + headersRoom }
 
+// piece is a part of the output. It is either in data or parked.
+type piece struct {
+	size   int
+	data   []byte
+	parked *queueapi.Parked
+	lent   bool // data may be being parked, so its buffer must not be reused
+}
+
 // output is what is to be written to a connection.
 type output struct {
-	pieces     [][]byte // full buffers, which are written before out
-	inPieces   int      // their bytes
+	pieces     []piece // full buffers, which are written before out
+	inPieces   int     // their bytes
+	begun      int     // how many pieces the writer has taken so far
+	parking    parking
 	out        []byte
 	claims     claims
 	awaitWrite []*consumer // they lack memory until the next write has ended
@@ -43,10 +54,13 @@ func (o *output) waiting() int { return o.inPieces + len(o.out) }
 
 func (o *output) backlog() int { return o.waiting() + o.writing }
 
+// inMemory returns the bytes of the backlog that are not parked.
+func (o *output) inMemory() int { return o.backlog() - o.parking.bytes }
+
 // endPiece moves out to the full buffers.
 func (o *output) endPiece() {
 	if len(o.out) > 0 {
-		o.pieces = append(o.pieces, o.out)
+		o.pieces = append(o.pieces, piece{size: len(o.out), data: o.out})
 		o.inPieces += len(o.out)
 		o.out = nil
 	}
@@ -96,23 +110,16 @@ func (c *conn) write() {
 	c.mu.Lock()
 	for c.mu.waiting() > 0 {
 		c.mu.endPiece()
-		pieces, bytes := c.mu.takePieces()
-		c.mu.writing = bytes
 		fromMemory := c.mu.fromMemory
-		room := c.mu.claims
-		c.mu.claims = claims{}
-		c.mu.Unlock()
-		err := c.writePieces(pieces, bytes, room)
-		if signal(c.progress); err != nil {
-			c.cut()
+		var err error
+		for left := len(c.mu.pieces); left > 0 && err == nil; left-- {
+			err = c.writePiece()
 		}
-		c.mu.Lock()
 		c.mu.fromMemory -= fromMemory
-		if c.mu.writing = 0; err != nil {
-			c.mu.out, c.mu.ended = nil, true
-			c.mu.takePieces()
-			c.mu.claims.release()
+		if err != nil {
+			c.dropOutput()
 		}
+		signal(c.progress)
 		for _, k := range c.mu.awaitWrite {
 			k.lacksMemory = false
 		}
@@ -124,29 +131,44 @@ func (c *conn) write() {
 	signal(c.progress)
 }
 
-// takePieces removes the full buffers from the output.
-func (o *output) takePieces() (pieces [][]byte, bytes int) {
-	pieces, bytes = o.pieces, o.inPieces
-	o.pieces, o.inPieces = nil, 0
-	return pieces, bytes
+// writePiece writes the first piece, and releases its room. After an error it has cut the connection. The caller holds mu,
+// which is released meanwhile.
+func (c *conn) writePiece() (err error) {
+	p := c.mu.pieces[0]
+	c.mu.pieces[0] = piece{}
+	c.mu.pieces = c.mu.pieces[1:]
+	c.mu.inPieces -= p.size
+	c.mu.begun++
+	c.mu.writing = p.size
+	c.mu.Unlock()
+	if p.parked != nil {
+		err = p.parked.CopyTo(c.nc)
+	} else {
+		_, err = c.nc.Write(p.data)
+	}
+	if b := p.data[:0]; b != nil && !p.lent && cap(b) <= fullBacklog {
+		buffers.Put(&b)
+	}
+	if err != nil {
+		c.cut()
+	}
+	c.mu.Lock()
+	c.mu.writing = 0
+	if p.parked != nil {
+		c.addParked(-p.size)
+	}
+	c.mu.claims.shrinkTo(c.mu.inMemory())
+	return err
 }
 
-// writePieces writes buffers with that many bytes in all, and releases their room as it goes.
-func (c *conn) writePieces(pieces [][]byte, bytes int, room claims) error {
-	defer room.release()
-	for i := range pieces {
-		b := pieces[i]
-		pieces[i] = nil
-		if _, err := c.nc.Write(b); err != nil {
-			return err
-		}
-		bytes -= len(b)
-		room.shrinkTo(bytes)
-		if b = b[:0]; cap(b) <= fullBacklog {
-			buffers.Put(&b)
-		}
-	}
-	return nil
+// dropOutput discards what can no longer be written. The caller holds mu.
+func (c *conn) dropOutput() {
+	c.mu.ended = true
+	c.mu.out = nil
+	c.mu.pieces = nil
+	c.mu.inPieces = 0
+	c.addParked(-c.mu.parking.bytes)
+	c.mu.claims.release()
 }
 
 // starves reports whether the backlog is above a limit. If so, s is woken after the next write. Stored queues

@@ -10,9 +10,7 @@ import (
 
 // Deliveries have room in the node's memory until they are written. Otherwise thousands of clients
 // that do not read would each hold megabytes. A consumer without room gets no messages, so they go to others.
-//
-// Many clients do not read while they run a job, so a prefetched message can keep its room for as long as that job
-// takes. Therefore the room counts for the message's queue, and prefetches leave a reserve for idle consumers.
+// The room counts for the message's queue. Output that stays unread gives it back (output_parking.go).
 
 const (
 	// freeOutput is how much output needs no room. Most writes are smaller, and take no lock of the node.
@@ -57,7 +55,7 @@ func (c *claims) release() {
 // deliveryBacklog returns the backlog above which a connection gets no more messages. When memory becomes scarce,
 // clients that do not read must hold little of it.
 func (g *Gateway) deliveryBacklog() int {
-	if memory := g.queues.Memory.Deliveries; memory.Used() > memory.Size()/4 {
+	if g.memoryIsScarce() {
 		return busyBacklog
 	}
 	return fullBacklog
@@ -66,83 +64,66 @@ func (g *Gateway) deliveryBacklog() int {
 // hasMemory takes room for a message. If there is none, the consumer's source is woken when there is. The caller holds conn.mu.
 func (k *consumer) hasMemory(size int) bool {
 	c := k.channel.c
-	lacking := c.mu.waiting() + size - freeOutput - c.mu.claims.bytes
+	free := freeOutput + min(c.mu.writing, freeOutput) // for what waits, and for what is being written
+	lacking := c.mu.inMemory() + size - free - c.mu.claims.bytes
 	if lacking <= 0 {
 		return true
 	}
 	bytes := int64(max(lacking, leastClaim))
-	owner := budget.Owner{User: c.caller.Principal.Name, Part: k.queue.VirtualHost + "/" + k.queue.Name, Prefetch: !k.isIdle()}
-	claim := c.g.queues.Memory.Deliveries.Claim(owner)
+	claim := c.g.queues.Memory.Deliveries.Claim(budget.Owner{User: c.caller.Principal.Name, Part: k.queue.VirtualHost + "/" + k.queue.Name})
 	if claim.Try(bytes) {
 		c.mu.claims.add(claim)
+		c.watchOutput()
 		return true
 	}
 	k.lacksMemory = true
-	if size <= freeOutput { // it needs no room once the output is written
+	if c.mu.backlog() > 0 { // a client must read what it has before it may wait for room
 		c.mu.awaitWrite = append(c.mu.awaitWrite, k)
 		c.mu.starve(k.source)
 		return false
 	}
-	waiting, end := context.WithCancel(c.ctx)
-	if owner.Prefetch {
-		k.endMemoryWait = end
-	}
-	c.claimers.Go(func() {
-		defer end()
-		k.awaitMemory(waiting, claim, bytes, !owner.Prefetch)
-	})
+	c.claimers.Go(func() { k.awaitMemory(claim, bytes) })
 	return false
 }
 
-// isIdle reports whether the consumer is known to have no job. The caller holds conn.mu.
-func (k *consumer) isIdle() bool { return !k.noAck && k.unacked == 0 }
-
-// endPrefetchWait lets a consumer that has become idle ask again, because it may now use the reserve. The caller holds conn.mu.
-func (k *consumer) endPrefetchWait() {
-	if k.endMemoryWait != nil && k.isIdle() {
-		k.endMemoryWait()
+// awaitMemory wakes the consumer's source when the claim has its room.
+func (k *consumer) awaitMemory(claim *budget.Claim, bytes int64) {
+	c := k.channel.c
+	if !k.awaitClaim(claim, bytes) {
+		claim.Release()
+		return
 	}
+	c.mu.Lock()
+	k.lacksMemory = false
+	c.mu.claims.add(claim)
+	c.watchOutput()
+	c.mu.Unlock()
+	k.source.wake()
+	wait.For(c.ctx, keepRoomFor)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.claims.shrinkTo(c.mu.inMemory())
 }
 
-// awaitMemory wakes the consumer's source when the claim has its room, or when waiting ends.
-func (k *consumer) awaitMemory(waiting context.Context, claim *budget.Claim, bytes int64, idle bool) {
+// awaitClaim waits until the claim has its room. It returns false if the consumer ends first.
+func (k *consumer) awaitClaim(claim *budget.Claim, bytes int64) bool {
 	c := k.channel.c
-	endReport := func() {}
-	if idle {
-		endReport = c.g.queues.BeginMemoryWait(k.queue.Entry.Key())
-	}
-	granted := false
-	for waits := 0; !granted && waiting.Err() == nil; waits++ {
+	endReport := c.g.queues.BeginMemoryWait(k.queue.Entry.Key())
+	defer endReport()
+	for waits := 0; ; waits++ {
 		if waits == 1 {
 			c.g.log.Warn("a consumer of AMQP gets no messages, because the node's memory for them is held by clients that do not read; "+
 				"give those a smaller prefetch, or raise gateways.max.bytes", "queue", k.queue.Name, "user", c.user)
 		}
-		ctx, cancel := context.WithTimeout(waiting, roomWithin)
-		granted = claim.Wait(bytes, ctx.Done())
+		ctx, cancel := context.WithTimeout(c.ctx, roomWithin)
+		granted := claim.Wait(bytes, ctx.Done())
 		cancel()
 		if c.ctx.Err() != nil || k.hasEnded() {
-			endReport()
-			claim.Release()
-			return
+			return false
 		}
-	}
-	endReport()
-	c.mu.Lock()
-	k.lacksMemory = false
-	k.endMemoryWait = nil
-	if granted {
-		c.mu.claims.add(claim)
-	}
-	c.mu.Unlock()
-	k.source.wake()
-	if !granted {
-		return
-	}
-	wait.For(c.ctx, keepRoomFor)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.waiting() == 0 { // otherwise the writer does it
-		c.mu.claims.release()
+		if granted {
+			return true
+		}
 	}
 }
 

@@ -164,7 +164,6 @@ func (ch *channel) free(deliveries []delivery) {
 	for _, d := range deliveries {
 		if d.by != nil {
 			d.by.unacked--
-			d.by.endPrefetchWait()
 			ch.shared.counted--
 		}
 	}

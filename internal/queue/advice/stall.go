@@ -20,6 +20,8 @@ import (
 const (
 	// stallAfter is how long the symptom must last before the queue is reported as stalled.
 	stallAfter = 30 * time.Second
+	// pollsWithin is how long a worker may pause after an empty take, and still count as idle.
+	pollsWithin = 70 * time.Second
 	// stallShare is the part of the allowed deliveries below which a queue has the symptom.
 	stallShare = 0.1
 	// mostExpected bounds the deliveries per second that are expected of a queue. Workers also wait
@@ -56,6 +58,8 @@ type period struct {
 	ready, allowed, delivered int64
 	cause                     string
 
+	atRest   bool    // jobs were ready, and no worker had or got one
+	backlog  bool    // some partition had ready jobs
 	idle     bool    // some worker had free capacity and got no jobs
 	waited   float64 // the total seconds for which workers waited
 	measured bool    // the reading was complete
@@ -65,6 +69,7 @@ type period struct {
 func (m *Meter) readQueues(r *Reading, s *Sample) {
 	before := m.queues
 	m.queues = make(map[string]*stallDetector, len(r.Queues))
+	someIdle, someShort := false, false
 	for i := range r.Queues {
 		q := &r.Queues[i]
 		d := cmp.Or(before[q.Topic], &stallDetector{})
@@ -80,8 +85,11 @@ func (m *Meter) readQueues(r *Reading, s *Sample) {
 			s.Stalls = append(s.Stalls, *d.stall)
 		}
 		wholeWorker := p.measured && p.waited >= 0.9*p.seconds && s.Busy < s.Consumers
-		s.WorkersIdle = s.WorkersIdle || wholeWorker || p.hasSymptom() || d.stall != nil
+		someIdle = someIdle || wholeWorker || p.hasSymptom() || d.stall != nil
+		someShort = someShort || p.backlog && !p.idle && d.stall == nil
 	}
+	// A worker that is idle in one queue of the group does not help another one that has a backlog and no idle worker.
+	s.WorkersIdle = someIdle && !someShort
 }
 
 // measure returns the period that ends with a complete reading.
@@ -94,13 +102,16 @@ func (d *stallDetector) measure(q *QueueReading, s *Sample, now time.Time) perio
 		return p
 	}
 	atLimit, hasRate := false, false
+	turnedAway := takes.Empty
 	for _, f := range q.Flows {
 		atLimit = atLimit || f.AtLimit
 		hasRate = hasRate || f.HasRate
 		// A take accepts jobs of any partition, but a Kafka consumer only those of its assignment.
 		waited := takes.Seconds + f.FetchSeconds
 		p.waited = max(p.waited, waited)
-		if f.Ready == 0 || takes.Empty == 0 && waited < p.seconds/2 {
+		p.backlog = p.backlog || f.Ready > 0
+		turnedAway += f.FailedTakes
+		if f.Ready == 0 || takes.Empty+f.FailedTakes == 0 && waited < p.seconds/2 {
 			continue
 		}
 		p.idle = true
@@ -109,8 +120,9 @@ func (d *stallDetector) measure(q *QueueReading, s *Sample, now time.Time) perio
 		p.delivered += f.Delivered
 		p.cause = cmp.Or(p.cause, f.Cause)
 	}
+	p.atRest = p.backlog && !p.idle && s.Locked+s.Ended == 0
 	// The slow takes of many busy workers add up too, but they are short, and a small part of their time.
-	if takes.Empty == 0 && p.waited < min(longWait.Seconds()*float64(p.delivered), float64(s.Busy)*p.seconds/4) {
+	if turnedAway == 0 && p.waited < min(longWait.Seconds()*float64(p.delivered), float64(s.Busy)*p.seconds/4) {
 		p.idle = false
 	}
 	switch {
@@ -150,6 +162,9 @@ func (p *period) hasSymptom() bool { return p.idle && !p.deliversEnough() }
 
 // judge starts, updates or ends the stall, after a period that has ended now.
 func (d *stallDetector) judge(topic string, p *period, now time.Time) {
+	if p.atRest && now.Sub(d.lastSeen) <= pollsWithin { // nobody has asked, so this period shows no recovery
+		return
+	}
 	if !p.hasSymptom() {
 		d.since = time.Time{}
 		if p.measured || now.Sub(d.lastSeen) >= stallAfter { // one missing report does not show a recovery
@@ -175,9 +190,9 @@ func (d *stallDetector) judge(topic string, p *period, now time.Time) {
 }
 
 func (p *period) describe() string {
-	delivered := "none"
+	delivers := "none"
 	if p.delivered > 0 {
-		delivered = "only " + units.FormatCount(p.delivered)
+		delivers = "only " + strings.Replace(often(float64(p.delivered)/p.seconds), "record", "job", 1)
 	}
-	return fmt.Sprintf("it has %s and idle workers, but delivered %s in the last %s", units.Plural(p.ready, "ready job"), delivered, age(seconds(p.seconds+0.5)))
+	return fmt.Sprintf("it has %s and idle workers, but delivers %s", units.Plural(p.ready, "ready job"), delivers)
 }

@@ -57,6 +57,10 @@ func TestStallSymptom(t *testing.T) {
 		stalled bool
 	}{
 		{"a trickle", func(*stallRig) {}, true},
+		{"takes fail at once", func(r *stallRig) {
+			r.waited = 0
+			r.flows[0].FailedTakes = 40
+		}, true},
 		{"an older leader sends no flows", func(r *stallRig) { r.flows = nil }, false},
 		{"an older node sends no waits", func(r *stallRig) { r.waited = 0 }, false},
 		{"a node does not report", func(r *stallRig) { r.missing = "node 2 is down" }, false},
@@ -71,6 +75,21 @@ func TestStallSymptom(t *testing.T) {
 		if a := r.run(4 * time.Minute); len(a.Stalls) > 0 != c.stalled || c.stalled && (a.State != Stalled || a.Needed > a.Consumers) {
 			t.Errorf("%s: %+v", c.name, a)
 		}
+	}
+}
+
+func TestStallOfAWorkerThatPollsRarely(t *testing.T) {
+	r := newStallRig()
+	r.waited = 0
+	r.flows[0].Delivered = 0
+	for poll := range 6 {
+		r.waits.Empty++
+		if a := r.run(time.Minute); poll >= 2 && len(a.Stalls) == 0 {
+			t.Fatalf("after %d polls: %+v", poll+1, a)
+		}
+	}
+	if a := r.run(time.Minute); len(a.Stalls) > 0 {
+		t.Errorf("without a worker: %+v", a)
 	}
 }
 
@@ -110,5 +129,23 @@ func TestLongStallIsStuckToo(t *testing.T) {
 	r.flows[0].Delivered = 0
 	if a := r.run(stuckFor + time.Minute); a.State != Stuck || len(a.Stalls) != 1 || !strings.Contains(a.Text, "is stalled") {
 		t.Errorf("%+v", a)
+	}
+}
+
+func TestIdleWorkerOfAnotherQueueDoesNotCapTheAdvice(t *testing.T) {
+	for _, backlog := range []int64{0, 3000} {
+		var meter Meter
+		var s Sample
+		for period := range 3 {
+			idle := QueueReading{Topic: "empty", Waits: map[int32]queuewire.Waits{1: {Seconds: float64(10 * period)}}}
+			busy := QueueReading{Topic: "busy", Flows: []share.Flow{{Ready: backlog, Allowed: backlog, Delivered: 10}}}
+			s = meter.Read(&Reading{
+				At: epoch.Add(time.Duration(period) * 10 * time.Second), Consumers: 2, Leaders: []LeaderReading{{}},
+				Queues: []QueueReading{idle, busy},
+			})
+		}
+		if s.WorkersIdle != (backlog == 0) {
+			t.Errorf("with a backlog of %d in the other queue, the workers count as idle: %t", backlog, s.WorkersIdle)
+		}
 	}
 }

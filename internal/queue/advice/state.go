@@ -2,6 +2,7 @@ package advice
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -176,10 +177,8 @@ func (t *Tracker) limit(a *Advice, s *Sample) {
 func sentence(a *Advice, now State) string {
 	var lead string
 	switch {
-	case now == Unknown:
-		return "There is no advice yet: " + a.Reason + "."
-	case now == Watching:
-		return "There is no advice yet: " + a.Reason + "."
+	case now == Unknown, now == Watching:
+		return "There is no advice yet: " + strings.TrimSuffix(a.Reason, ".") + "." // Kafka's errors end with a full stop
 	case now == Paused && a.Needed > 0:
 		lead = "Keep " + consumers(a.Needed)
 	case now == Paused:

@@ -109,7 +109,7 @@ func StateOf(d *queuewire.Described) (*QueueState, error) {
 		}
 	}
 	s.Sum()
-	if !s.Paused && count(s.Ready) > 0 { // these are newer than the coordinator's verdict
+	if !s.Paused && (s.Ready == nil || *s.Ready > 0) { // these are newer than the coordinator's verdict
 		s.Stall = d.Stall
 	}
 	return s, nil

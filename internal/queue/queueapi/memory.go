@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/budget"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 )
 
@@ -165,3 +166,9 @@ func (r *Room) Release() {
 
 // JSONCost is how many times its size any JSON takes when it is decoded into maps. Seven bytes make a map.
 const JSONCost = 64
+
+// Parked is bytes that wait on the disk.
+type Parked = queue.Parked
+
+// Park moves bytes out of memory. It returns nil if the disk cannot take them.
+func (s *Service) Park(b []byte) *Parked { return inner(s).Park(b) }

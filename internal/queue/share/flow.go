@@ -18,6 +18,8 @@ type Flow struct {
 	HasRate bool `json:",omitzero"`
 	// FetchSeconds is the total time for which Kafka share fetches have waited for this partition.
 	FetchSeconds float64 `json:",omitzero"`
+	// FailedTakes counts the takes and fetches that have ended with an error. Their workers are idle, but do not wait.
+	FailedTakes int64 `json:",omitzero"`
 	// Cause is what the partition knows to be in the way of its records, or empty.
 	Cause string `json:",omitzero"`
 }

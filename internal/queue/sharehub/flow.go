@@ -1,10 +1,12 @@
 package sharehub
 
 import (
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/protocol"
 )
 
 // mostKeysCounted bounds the cost of counting the keys that could start a job.
@@ -21,11 +23,18 @@ type flowMeter struct {
 	keysRefused int64 // keys that turned out to be at their limit when the limiter was asked
 	atLimit     bool
 	fetchWait   time.Duration
+	failedTakes int64
+	failure     error // of the last of them
 }
 
 func (m *flowMeter) add(c *share.Counters) {
 	m.delivered += c.Delivered - c.Returned
 	m.removed += c.Expired + c.Overflowed
+}
+
+func (m *flowMeter) addFailure(err error) {
+	m.failedTakes++
+	m.failure = err
 }
 
 // addAnswer records the limiter's answer for a key, or for the whole queue, that a worker waits for.
@@ -72,6 +81,7 @@ func (p *Partition) takeFlow(ready, unread int64) share.Flow {
 		AtLimit:      m.atLimit || p.queueLimited(),
 		HasRate:      limits.Queue.Rate > 0 || limits.Key.Rate > 0,
 		FetchSeconds: m.fetchWait.Seconds(),
+		FailedTakes:  m.failedTakes,
 		Cause:        cause,
 	}
 	*m = flowMeter{began: now, ready: ready, startable: startable}
@@ -89,10 +99,15 @@ func (p *Partition) startableKeys() int64 {
 // remedy follows the first semicolon. The caller holds mu.
 func (p *Partition) obstacle() string {
 	switch {
+	case p.mu.flow.failure != nil:
+		_, text := protocol.ErrorOf(p.mu.flow.failure)
+		return "the next jobs cannot be read: " + strings.ReplaceAll(text, ";", ",") + "; check the log and the disk of the partition's leader"
 	case p.mu.claims.failure != "" && p.unclaimed():
 		return "the ids of new jobs cannot be read: " + p.mu.claims.failure
 	case p.limiterSilent():
-		return "the leader of a partition of __share_group_limits does not respond; check the nodes with: fanfold cluster status"
+		return "its limits cannot be checked, because __share_group_limits accepts no writes; check the nodes with: fanfold cluster status"
+	case p.mu.writing && time.Since(p.mu.gathering.began) > limiterSlow:
+		return "its state cannot be stored, because __share_group_state accepts no writes; check the nodes with: fanfold cluster status"
 	case p.downloading():
 		return "the next jobs are being downloaded from tiered storage; check the object store"
 	}

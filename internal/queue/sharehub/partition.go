@@ -230,6 +230,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 			return Taken{}, nil
 		}
 		if err != nil {
+			p.mu.flow.addFailure(err)
 			return Taken{}, err
 		}
 		if taken := p.acquire(now, f, limits, k, records); len(taken.Deliveries) > 0 {

@@ -83,8 +83,21 @@ func (s *Store) Put(b []byte) *Page {
 	if s == nil {
 		return &Page{data: bytes.Clone(b)}
 	}
+	return s.put(b, s.cfg.MemoryBytes)
+}
+
+// PutInFile is like Put, but uses no memory. It returns nil if the file cannot be written.
+func (s *Store) PutInFile(b []byte) *Page {
+	if page := s.put(b, 0); page.file != nil {
+		return page
+	}
+	return nil
+}
+
+// put keeps the page in memory if all pages there then take no more than memoryBytes.
+func (s *Store) put(b []byte, memoryBytes int64) *Page {
 	page, room := &Page{}, slot{s, inMemory, len(b)}
-	if file, inFile, ok := s.reserve(len(b)); ok {
+	if file, inFile, ok := s.reserve(len(b), memoryBytes); ok {
 		_, err := file.WriteAt(b, inFile.at)
 		if s.wrote(inFile, err, len(b)); err == nil {
 			*page, room = Page{file: file, at: inFile.at, size: int32(len(b)), crc: crc32.Checksum(b, castagnoli)}, inFile
@@ -99,10 +112,10 @@ func (s *Store) Put(b []byte) *Page {
 
 // reserve allocates a slot in the file. If ok is false, the page stays in memory, and reserve has
 // added it to the memory in use.
-func (s *Store) reserve(bytes int) (_ File, room slot, ok bool) {
+func (s *Store) reserve(bytes int, memoryBytes int64) (_ File, room slot, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.memory+int64(bytes) <= s.cfg.MemoryBytes || s.mu.closed || !s.open() {
+	if s.mu.memory+int64(bytes) <= memoryBytes || s.mu.closed || !s.open() {
 		s.mu.memory += int64(bytes)
 		return nil, slot{}, false
 	}

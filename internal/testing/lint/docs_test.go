@@ -239,7 +239,7 @@ var notOurs = []string{
 	"fanfold.id", "fanfold.origin", "fanfold.redriven", "fanfold.schedule", "fanfold.schedule.tick",
 	"aws.message.id", "aws.sender", "aws.trace", "fanfold.body.encoding",
 	"amqp.exchange", "amqp.expiration", "amqp.priority", "amqp.timestamp", "amqp.type", "amqp.types", "fanfold.key",
-	"amq.default", "basic.get", "basic.nack", "basic.qos", "connection.blocked", "queue.delete", "a.b",
+	"amq.default", "basic.cancel", "basic.get", "basic.nack", "basic.qos", "connection.blocked", "queue.delete", "a.b",
 	"backup.schedule", "backup.url", "external.domain", "keda.enabled", "keda.workers", "metrics.alerts", "storage.size", // of the Helm chart
 }
 

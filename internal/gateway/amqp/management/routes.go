@@ -149,6 +149,7 @@ var lacking = map[string]string{
 var lookalikes = map[string]string{
 	"GET users/without-permissions": aclAdvice,
 	"POST users/bulk-delete":        "delete the users one by one",
+	"GET queues/detailed":           "list the queues with GET /api/queues",
 	"PUT cluster-name":              "a cluster cannot be renamed",
 }
 
@@ -281,7 +282,10 @@ func (r *request) route() (*route, error) {
 		r.w.Header().Set("Allow", strings.Join(allowed, ", "))
 		return nil, refuse(http.StatusMethodNotAllowed, "Fanfold takes only %s at this path", strings.Join(allowed, " and "))
 	}
-	return nil, notImplemented("in a path, write the default virtual host as %2F")
+	if slices.Contains(parts, "") { // a slash was not escaped
+		return nil, notImplemented("in a path, write the default virtual host as %2F")
+	}
+	return nil, notImplemented("the AMQP guide lists the calls that it has")
 }
 
 // notImplemented refuses a call that Fanfold lacks. The status is not 404, because clients take that for the success of a DELETE.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 )
 
@@ -39,24 +41,36 @@ func TestBusyWorkersLeaveMemoryToIdleOnes(t *testing.T) {
 				for i := range workers {
 					names = append(names, fmt.Sprint("video", i%queues))
 				}
-				s.busyWorkers(names...)
+				busy := s.busyWorkers(names...)
 				for _, q := range names {
-					s.after(time.Second, s.stream(1, "", q, 1, largeJob), 1, 1)
+					s.after(2*time.Second, s.stream(1, "", q, 1, largeJob), 1, 1)
 				}
-				if !memory.Contended() || memory.Used() > memory.Size() {
-					s.t.Fatalf("the prefetches have %d bytes, after %d waits", memory.Used(), memory.Waits())
+				if memory.Used() > memory.Size()/2 {
+					s.t.Fatalf("the prefetches keep %d bytes", memory.Used())
 				}
 
-				// This worker first waits for the memory of a prefetch, and then becomes idle.
-				other := s.wired(1, amqpwire.Declare("other", amqpwire.Durable, nil), amqpwire.Prefetch(2), amqpwire.Consume("other", false))
-				s.after(2*time.Second, s.stream(1, "", "other", 3, largeJob), 3, 3)
-				for range 3 {
-					tag, _ := other.next(frame.BasicDeliver).Delivery()
-					s.pass(time.Second)
-					other.Send(amqpwire.Ack(tag))
+				// An idle worker gets its jobs however it acknowledges, and also in a queue of the busy ones.
+				for _, idle := range []struct {
+					queue string
+					noAck bool
+				}{{"other", false}, {"automatic", true}, {names[0], false}} {
+					c := s.wired(1, amqpwire.Declare(idle.queue, amqpwire.Durable, nil), amqpwire.Prefetch(3), amqpwire.Consume(idle.queue, idle.noAck))
+					s.after(2*time.Second, s.stream(1, "", idle.queue, 3, largeJob), 3, 3)
+					for range 3 {
+						c.next(frame.BasicDeliver)
+					}
 				}
-				// An idle worker of a crowded queue gets a job too.
-				s.wired(1, amqpwire.Prefetch(1), amqpwire.Consume(names[workers-1], false)).next(frame.BasicDeliver)
+
+				for _, c := range busy {
+					c.paused.Store(false)
+					if got := len(c.next(frame.BasicDeliver).Body); got != largeJob {
+						s.t.Errorf("a prefetched message has %d bytes", got)
+					}
+				}
+				s.pass(2 * time.Second)
+				if memory.Used() != 0 {
+					s.t.Errorf("%d bytes stay taken", memory.Used())
+				}
 			})
 		})
 	}
@@ -79,4 +93,48 @@ func TestTheWrittenPartOfAMessageNeedsNoMemory(t *testing.T) {
 			s.t.Errorf("%d bytes stay taken while the worker has its jobs", used)
 		}
 	})
+}
+
+func TestWorkersThatAreBusyInAnotherQueueAreNotIdle(t *testing.T) {
+	simulate(t, func(s simulation) {
+		const workers = 12
+		s.Node(1).Queues().Memory.Deliveries = budget.NewFair(6 * largeJob)
+		for range workers {
+			c := s.wired(1, amqpwire.Declare("small", amqpwire.Durable, nil), amqpwire.Declare("large", amqpwire.Durable, nil),
+				amqpwire.Prefetch(1), amqpwire.Consume("small", false), amqpwire.Consume("large", false))
+			s.after(time.Second, s.stream(1, "", "small", 1, 0), 1, 1)
+			c.next(frame.BasicDeliver)
+			c.paused.Store(true)
+		}
+		for range workers {
+			s.after(2*time.Second, s.stream(1, "", "large", 1, largeJob), 1, 1)
+		}
+		s.after(2*time.Second, s.stream(1, "", "large", 1, largeJob), 1, 1)
+		if s.waitsForMemory("large") {
+			s.t.Error("the busy workers are reported as idle")
+		}
+		s.wired(1, amqpwire.Prefetch(1), amqpwire.Consume("large", false)).next(frame.BasicDeliver)
+	})
+}
+
+func TestAutoAckConsumerThatWaitsForMemoryIsReported(t *testing.T) {
+	simulate(t, func(s simulation) {
+		memory := s.Node(1).Queues().Memory.Deliveries
+		for memory.Used() < memory.Size() {
+			memory.Claim(budget.Owner{User: "other"}).Force(memory.Size() / 16)
+		}
+		s.wired(1, amqpwire.Declare("q", amqpwire.Durable, nil), amqpwire.Consume("q", true))
+		s.after(2*time.Second, s.stream(1, "", "q", 1, largeJob), 1, 1)
+		if !s.waitsForMemory("q") {
+			s.t.Error("the wait is not reported")
+		}
+	})
+}
+
+// waitsForMemory reports whether the description of a queue says that idle workers wait for memory.
+func (s simulation) waitsForMemory(name string) bool {
+	ask := queuewire.Describe{Queue: queuewire.Queue{Topic: name, Group: name}, Details: queuewire.Details{Workers: true}}
+	described, err := s.Node(1).Queues().Describe(s.t.Context(), queueapi.Caller{}, ask)
+	must(s.t, err)
+	return described.Workers.WaitingForMemory > 0
 }

@@ -167,7 +167,7 @@ func TestClientsThatDoNotReadShareTheMemory(t *testing.T) {
 			all = append(all, c)
 		}
 		s.after(10*time.Second, s.stream(1, "", "big", messages, size), messages, messages)
-		if !memory.Contended() || memory.Used() > memory.Size() {
+		if memory.Used() == 0 || memory.Used() > memory.Size()/2 {
 			s.t.Fatalf("the deliveries have %d bytes, after %d waits", memory.Used(), memory.Waits())
 		}
 		rest := memory.Claim(budget.Owner{})

@@ -27,7 +27,7 @@ func (t *Tracker) allowed(s *Sample) float64 {
 // the work that the limits have let through.
 func (t *Tracker) usable(s *Sample) float64 {
 	most := t.allowed(s)
-	if minute := t.history.last(slotsOfMinute); s.Limited > 0 && s.Ready == 0 && minute.seconds > 0 {
+	if minute := t.history.last(slotsOfMinute); s.Limited > 0 && s.Ready <= s.prefetched && minute.seconds > 0 {
 		through := max(minute.done/minute.seconds*t.pace, float64(s.Locked)/max(1, t.atOnce))
 		most = min(most, float64(s.Consumers), through*headroom)
 	}

@@ -39,6 +39,8 @@ type QueueReading struct {
 	Topic string
 	Flows []share.Flow              // of its partitions, since the previous reading
 	Waits map[int32]queuewire.Waits // by node
+	// OthersUnread says that the group has queues without a reading, such as paused ones. Their jobs may use its limits.
+	OthersUnread bool
 }
 
 // stallDetector watches one queue.
@@ -126,7 +128,7 @@ func (d *stallDetector) measure(q *QueueReading, s *Sample, now time.Time) perio
 		p.idle = false
 	}
 	switch {
-	case !hasRate && s.Locked+s.Ended == 0:
+	case !hasRate && !q.OthersUnread && s.Locked+s.Ended == 0:
 		p.allowed = p.ready // no job has run, so no concurrency limit can be the reason
 	case atLimit:
 		p.allowed = 0

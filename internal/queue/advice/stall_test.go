@@ -18,10 +18,11 @@ type stallRig struct {
 	leader  LeaderReading
 	waits   queuewire.Waits
 
-	flows   []share.Flow
-	waited  float64 // in each period
-	busy    int
-	missing string
+	flows        []share.Flow
+	waited       float64 // in each period
+	busy         int
+	missing      string
+	othersUnread bool
 }
 
 // newStallRig starts with the symptom: one idle worker, a large backlog, and 17 deliveries in 10 seconds.
@@ -44,7 +45,7 @@ func (r *stallRig) run(d time.Duration) (a Advice) {
 		}
 		a = r.tracker.Add(r.meter.Read(&Reading{
 			At: r.now, Consumers: max(1, r.busy), Leaders: []LeaderReading{r.leader}, Missing: r.missing,
-			Queues: []QueueReading{{Topic: "jobs", Flows: r.flows, Waits: map[int32]queuewire.Waits{1: r.waits}}},
+			Queues: []QueueReading{{Topic: "jobs", Flows: r.flows, Waits: map[int32]queuewire.Waits{1: r.waits}, OthersUnread: r.othersUnread}},
 		}))
 	}
 	return a
@@ -68,6 +69,10 @@ func TestStallSymptom(t *testing.T) {
 		{"busy workers with slow takes", func(r *stallRig) { r.busy = 30 }, false},
 		{"one starved worker among busy ones", func(r *stallRig) { r.busy, r.flows[0].Delivered = 30, 3 }, true},
 		{"at the limit", func(r *stallRig) { r.flows[0].AtLimit = true }, false},
+		{"a paused queue of the group has the slots", func(r *stallRig) {
+			r.flows[0] = share.Flow{Ready: 5, AtLimit: true}
+			r.othersUnread = true
+		}, false},
 		{"at the concurrency limit while nothing runs", func(r *stallRig) { r.flows[0] = share.Flow{Ready: 5, AtLimit: true} }, true},
 	} {
 		r := newStallRig()

@@ -34,6 +34,9 @@ func (r *adviceRound) queueReadings(u *group.Usage) (readings []advice.QueueRead
 		}
 		readings = append(readings, reading)
 	}
+	for i := range readings {
+		readings[i].OthersUnread = len(readings) < len(u.Begun)
+	}
 	return readings
 }
 

@@ -25,7 +25,7 @@
 //   - The slots of all leaders together are within the limit. Former leaders count too, for as long
 //     as their jobs may run without a stored lock.
 //   - A start counts from when it is granted until one window after it is reported as used. One that
-//     is never reported counts as used at the end of its validity. So no period of the window's
+//     is not reported in time counts as used at the end of its validity. So no period of the window's
 //     length has more starts than the limit.
 //
 // # The topic

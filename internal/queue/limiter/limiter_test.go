@@ -226,6 +226,29 @@ func TestNoLeaderStarves(t *testing.T) {
 	}
 }
 
+func TestLateLeaderGivesBackItsStarts(t *testing.T) {
+	for silence, want := range map[time.Duration]int64{10 * time.Second: 1, 2 * time.Minute: 0} {
+		r := newRig(t)
+		req := &Request{Group: "g", Limits: Limits{Key: Limit{Rate: 1, Per: time.Hour}}}
+		ask := func(uses ...Use) []Grant {
+			req.Number++
+			req.Uses = uses
+			grants, err := r.ask(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return grants
+		}
+		wants := Use{Key: 7, WantStarts: 1, Waits: true}
+		ask(wants)
+		r.now = r.now.Add(silence)
+		ask() // it has started nothing
+		if got := ask(wants)[0].Starts; got != want {
+			t.Errorf("after a silence of %v, the key gets %d starts, want %d", silence, got, want)
+		}
+	}
+}
+
 func TestClaimsAgainstAList(t *testing.T) {
 	longtest.Check(t, func(t *rapid.T) {
 		const window = 10 * time.Second

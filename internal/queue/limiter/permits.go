@@ -170,7 +170,7 @@ func (g *group) fence(now int64, r *Request, out *machine.Effects) error {
 // Release frees the slots of a leader whose partition or group is gone, or needs none any more.
 func (m *Machine) Release(now time.Time, t machine.Token, group string, who Holder, out *machine.Effects) {
 	if g := m.groups[group]; g != nil && g.holders[who] != nil && now.UnixMilli() > g.holders[who].lapses() {
-		g.lapse(who, out)
+		g.lapse(who, out, func(uint64) bool { return true })
 		g.store(who, &holding{}, out)
 		m.forgetIfEmpty(g)
 	}
@@ -183,7 +183,8 @@ func (g *group) expire(now int64, l *Limits, out *machine.Effects) {
 		// If the clock was set back, the times begin again now. They must not last for as long as the step.
 		h.asked, h.ends = min(h.asked, now), min(h.ends, now+Validity.Milliseconds()+h.linger)
 		if now > h.lapses() {
-			if g.lapse(who, out); h.ends != 0 && now >= h.ends {
+			g.lapse(who, out, func(key uint64) bool { return h.ends != 0 || now > h.lapses()+patienceFor(l.Of(key)) })
+			if h.ends != 0 && now >= h.ends {
 				g.store(who, &holding{}, out)
 			}
 		}
@@ -192,12 +193,17 @@ func (g *group) expire(now int64, l *Limits, out *machine.Effects) {
 	g.starts[1].expire(g.name, now, l.Key, out)
 }
 
-// lapse counts the starts of a leader that has not reported them as used.
-func (g *group) lapse(who Holder, out *machine.Effects) {
+// patienceFor returns for how many milliseconds a silent leader may still report that it has not used its starts. They
+// stay taken meanwhile. Without that, a short pause of a node would cost many keys a whole period, which may be a day.
+// A short period is soon over anyway.
+func patienceFor(l Limit) int64 { return min(l.Per/10, time.Minute).Milliseconds() }
+
+// lapse counts the starts of a leader as used, for the keys for which it has been silent for too long.
+func (g *group) lapse(who Holder, out *machine.Effects, tooLong func(key uint64) bool) {
 	h := *g.holders[who]
 	var started []start
 	for key, p := range h.permits {
-		if p.starts > 0 {
+		if p.starts > 0 && tooLong(key) {
 			started = append(started, start{key: key, jobs: uint32(p.starts)})
 		}
 	}

@@ -29,7 +29,7 @@ const maxStarts = 4_000_000
 
 // Margin returns how much longer than Per a start counts, because one job may take longer than another
 // from the broker to its first call.
-func (l Limit) Margin() time.Duration { return min(l.Per/50, time.Second) }
+func (l Limit) Margin() time.Duration { return min(l.Per/50, 10*time.Second) }
 
 // lengthOf returns for how many milliseconds a start counts.
 func lengthOf(l Limit) int64 {

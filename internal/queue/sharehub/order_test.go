@@ -3,6 +3,7 @@ package sharehub
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,6 +111,22 @@ func nextOf(keyOf []int, key int, after int64) int64 {
 		}
 	}
 	return -1
+}
+
+// Each key has a compressed batch of its own, so a client has to decompress a whole batch for each record that it gets.
+func TestFetchHasFewBatchesThatAClientMustDecompress(t *testing.T) {
+	const keys, each = 40, 400
+	synctest.Test(t, func(t *testing.T) {
+		jobs := newTestLog(t)
+		for key := range keys {
+			jobs.publish(record.Gzip, slices.Repeat([]string{fmt.Sprint(key)}, each)...)
+		}
+		r := newRig(t, &testStore{}, jobs, share.Config{Ordered: true})
+		got := r.fetch(Fetch{Member: "a"})
+		if len(got) < 3 || len(got) > 4 { // two were read first, and two more fit
+			t.Errorf("the fetch has records of %d batches", len(got))
+		}
+	})
 }
 
 func TestHeaderOfACopyNamesItsPlace(t *testing.T) {

@@ -31,7 +31,11 @@ type permit struct {
 	started       int64     // since the last request
 	want          int64     // how many more jobs the waiting fetches would take
 	used          time.Time // when a job last started, or more was granted
-	capped        bool      // the last grant for a waiting fetch was less than it wanted
+	// unsent is how many starts the limiter has counted for jobs that no worker has got. They can be used again
+	// until unsentUntil, because the limiter counts each start for a margin longer than the rate's period.
+	unsent      int64
+	unsentUntil time.Time
+	capped      bool // the last grant for a waiting fetch was less than it wanted
 }
 
 // permits is the state of a partition whose group has limits, or has had some. Partition.mu guards it.
@@ -95,10 +99,12 @@ func (p *Partition) configureLimits(limits limiter.Limits) {
 		l.resume = append(l.resume, r.key)
 	}
 	for key, k := range l.keys {
+		k.unsent = 0
 		if l.resume, k.want = append(l.resume, key), 0; !limits.Key.On() {
 			k.running = 0
 		}
 	}
+	l.queue.unsent = 0
 	l.limits, l.until, l.retry, l.wanted, l.queue.want, l.due = limits, time.Time{}, time.Time{}, 0, 0, true
 }
 
@@ -122,23 +128,39 @@ func (l *permits) addRunning(key uint64, n int64) {
 // spare returns how many more jobs of a key may start now. k may be nil.
 func (l *permits) spare(k *permit, limit limiter.Limit) int64 {
 	n := int64(math.MaxInt64)
-	if limit.On() && (k == nil || !l.now.Before(l.until)) {
+	if !limit.On() {
+		return n
+	}
+	if k == nil {
 		return 0
 	}
+	slots, starts := k.slots, k.starts
+	if !l.now.Before(l.until) {
+		slots, starts = 0, 0
+	}
 	if limit.Concurrency > 0 {
-		n = k.slots - k.running
+		n = slots - k.running
 	}
 	if limit.Rate > 0 {
-		n = min(n, k.starts)
+		n = min(n, starts+k.unsentAt(l.now))
 	}
 	return max(n, 0)
+}
+
+func (k *permit) unsentAt(now time.Time) int64 {
+	if now.Before(k.unsentUntil) {
+		return k.unsent
+	}
+	return 0
 }
 
 // start uses the permits for n jobs.
 func (l *permits) start(k *permit, limit limiter.Limit, n int64) {
 	if limit.Rate > 0 {
-		k.starts -= n
-		k.started += n
+		again := min(n, k.unsentAt(l.now))
+		k.unsent -= again
+		k.starts -= n - again
+		k.started += n - again
 	}
 	k.used, l.changed, l.stored, l.promised = l.now, true, false, time.Time{}
 }
@@ -316,7 +338,7 @@ func (p *Partition) TooLate(taken *Taken) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l, now, allowed := p.mu.permits, time.Now(), time.Second
+	l, now, allowed := p.mu.permits, time.Now(), time.Duration(math.MaxInt64)
 	for _, limit := range []limiter.Limit{l.limits.Queue, l.limits.Key} {
 		if limit.Rate > 0 {
 			allowed = min(allowed, limit.Margin())
@@ -329,7 +351,33 @@ func (p *Partition) TooLate(taken *Taken) bool {
 	case l.slowSince.IsZero():
 		l.slowSince = now
 	}
-	return taken.at.Before(l.slowSince)
+	late := taken.at.Before(l.slowSince)
+	if late && p.mu.gone == nil && p.mu.share != nil {
+		p.keepStarts(taken.Deliveries, now.Sub(taken.at))
+	}
+	return late
+}
+
+// keepStarts lets jobs that go back unsent keep their starts, for each rate whose margin has not passed. Otherwise a
+// moment's delay for a rate per second would cost their keys a rate per day. The caller holds mu.
+func (p *Partition) keepStarts(deliveries []share.Delivery, age time.Duration) {
+	l, now := p.mu.permits, p.hub.now()
+	keep := func(key uint64) {
+		if limit := l.limits.Of(key); limit.Rate > 0 && age < limit.Margin() {
+			k := l.of(key)
+			k.unsent = k.unsentAt(now) + 1
+			k.unsentUntil = now.Add(limit.Margin() - age)
+			l.resume = append(l.resume, key)
+		}
+	}
+	for _, d := range deliveries {
+		for offset := d.First; offset <= d.Last; offset++ {
+			keep(limiter.WholeQueue)
+			if key, _, ok := p.mu.share.KeyAt(offset); ok && key != 0 {
+				keep(key)
+			}
+		}
+	}
 }
 
 // resumeKeys lets the keys go on whose jobs have ended, or whose time to ask again has come. The caller

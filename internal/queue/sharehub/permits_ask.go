@@ -95,7 +95,7 @@ func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool)
 		}
 	}
 	if k.started = 0; u == (limiter.Use{Key: key}) {
-		return k.running > 0
+		return k.running > 0 || k.unsentAt(l.now) > 0
 	}
 	r.Uses = append(r.Uses, u)
 	return true
@@ -155,7 +155,7 @@ func (p *Partition) endWait(key uint64, k *permit, g limiter.Grant) {
 		return
 	}
 	l.wanted--
-	if g.Wait == 0 {
+	if g.Wait == 0 || l.spare(k, l.limits.Key) > 0 { // it may have got back a start meanwhile
 		l.resume = append(l.resume, key)
 		return
 	}

@@ -36,12 +36,13 @@ var scanPool = sync.Pool{New: func() any { return &logScan{buf: make([]byte, hea
 
 // logScan holds the batches that were found in the log for one fetch, and buffers that are reused.
 type logScan struct {
-	buf     []byte
-	reading share.Reading
-	begins  []int // the byte position of each batch of reading
-	ends    []int
-	raw     []byte // see batch
-	decoded int    // how many records were decoded for reading
+	buf        []byte
+	reading    share.Reading
+	begins     []int // the byte position of each batch of reading
+	ends       []int
+	raw        []byte // see batch
+	compressed bool   // the last batch of reading is
+	decoded    int    // how many records were decoded for reading
 }
 
 // batch returns a buffer of that size, which is valid until the next call.
@@ -65,7 +66,8 @@ type places struct {
 
 type batchPlace struct {
 	first, last int64
-	begin, end  int  // in bytes
+	begin, end  int // in bytes
+	compressed  bool
 	none        bool // no records for the group: empty batches, markers, and what aborted transactions wrote
 }
 
@@ -82,7 +84,7 @@ func (s *places) findMore(r log.Range, buf []byte, offset, last int64, records i
 	return headers(r, s.looked, buf, func(h *record.Header, pos int) (more bool) {
 		none := h.Records == 0 || h.IsControl() || isAborted(h, s.aborted)
 		s.looked = pos + h.Bytes()
-		s.batches = append(s.batches, batchPlace{h.BaseOffset, h.LastOffset(), pos, s.looked, none})
+		s.batches = append(s.batches, batchPlace{h.BaseOffset, h.LastOffset(), pos, s.looked, h.Codec() != record.None, none})
 		if !none {
 			records -= int(max(0, h.NextOffset()-max(h.BaseOffset, offset)))
 		}
@@ -116,6 +118,7 @@ func (k *logScan) choose(s *places, offset, last int64, records, maxBytes int) (
 			k.reading.Batches = slices.Grow(k.reading.Batches, 1)[:n+1]
 			k.reading.Batches[n].Reuse(b.first, b.last)
 			k.begins, k.ends = append(k.begins, b.begin), append(k.ends, b.end)
+			k.compressed = b.compressed
 			records -= int(b.last + 1 - max(b.first, offset))
 		}
 		if records <= 0 || k.reading.To > last {

@@ -18,12 +18,13 @@ type scattered struct {
 	find   func(offset int64) (last int64, ok bool)
 	readOn func(first, last int64) (share.Reading, bool)
 
-	reading *share.Reading   // with which the take began
-	scan    *logScan         // nil until it is needed
-	room    int              // in bytes
-	span    int              // how many records readOn reads next
-	cost    int              // of readOn so far; see scanBytes
-	batches []scatteredBatch // in the order of the log
+	reading  *share.Reading   // with which the take began
+	scan     *logScan         // nil until it is needed
+	toClient bool             // the batches are sent as they are
+	room     int              // in bytes
+	span     int              // how many records readOn reads next
+	cost     int              // of readOn so far; see scanBytes
+	batches  []scatteredBatch // in the order of the log
 }
 
 type scatteredBatch struct {
@@ -45,6 +46,7 @@ func (s *scattered) begin(p *Partition, f *Fetch, k *logScan) {
 	s.room = min(f.MaxBytes, mostScatteredBytes) - k.bytes()
 	s.span = f.Limits.MaxRecords
 	s.cost = 0
+	s.toClient = !f.lease
 }
 
 func (s *scattered) scanner() *logScan {
@@ -70,7 +72,7 @@ func (s *scattered) findBatch(offset int64) (last int64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	s.room -= k.bytes()
+	s.room -= s.sizeOf(k)
 	if len(k.reading.Batches) == 0 || k.reading.Batches[0].First > offset || s.room < 0 || s.endsReading(&k.reading.Batches[0]) {
 		records.Release()
 		return 0, false
@@ -79,6 +81,19 @@ func (s *scattered) findBatch(offset int64) (last int64, ok bool) {
 	last = min(b.Last, end-1)
 	s.batches = slices.Insert(s.batches, at, scatteredBatch{b.First, last, records.Part(k.begins[0], k.bytes())})
 	return last, true
+}
+
+// assumedRecordBytes is the size of a compressed record once a client has decompressed it, if its batch suggests less.
+const assumedRecordBytes = 1 << 10
+
+// sizeOf returns how much of the take's room the one batch of k needs. A Kafka client may decompress all batches of a
+// response at once, also if it has acquired only one record of each.
+func (s *scattered) sizeOf(k *logScan) int {
+	if !s.toClient || !k.compressed || len(k.reading.Batches) == 0 {
+		return k.bytes()
+	}
+	b := &k.reading.Batches[0]
+	return max(k.bytes(), int(min(b.Last-b.First+1, mostSeen))*assumedRecordBytes)
 }
 
 // endsReading reports whether the take's first reading was cut off within a batch. A response must not have it twice.

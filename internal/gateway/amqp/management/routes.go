@@ -285,7 +285,7 @@ func (r *request) route() (*route, error) {
 	if slices.Contains(parts, "") { // a slash was not escaped
 		return nil, notImplemented("in a path, write the default virtual host as %2F")
 	}
-	return nil, notImplemented("the AMQP guide lists the calls that it has")
+	return nil, notImplemented("docs/reference/rabbitmq.md lists the calls that it has")
 }
 
 // notImplemented refuses a call that Fanfold lacks. The status is not 404, because clients take that for the success of a DELETE.

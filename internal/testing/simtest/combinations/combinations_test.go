@@ -1,8 +1,10 @@
 package combinations
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -49,6 +51,40 @@ func TestLargeCompressedJobsGetTheWholeRate(t *testing.T) {
 		}
 		if delivered < jobs*2/3 {
 			t.Errorf("four periods have delivered %d jobs, and allow %d", delivered, jobs)
+		}
+	})
+}
+
+// Jobs whose take is slow go back, because they would be late for the queue's rate. That must not cost their keys an hour.
+func TestSlowTakesUseUpNoKeyRate(t *testing.T) {
+	seed := longtest.Seed(t)
+	cluster := simtest.Config{Seed: seed, Nodes: 3, Network: simnet.Config{MaxDelay: 2 * time.Millisecond}}
+	simrig.Run(t, cluster, func(r *simrig.Rig) {
+		const keys = 1500
+		settings := map[string]string{setting.KeyRate: "1/1h", setting.Rate: "5000/1s"}
+		s := begin(r, rand.New(rand.NewPCG(seed, 0)), settings, workload{partitions: 1, keys: math.MaxInt32, perKey: 1, batch: 100})
+		s.publish(keys)
+		leader := s.LeaderOf(queue.Topic).ID
+		delivered := 0
+		var slowing sync.WaitGroup
+		for take := 0; delivered < keys && take < 100; take++ {
+			if take%4 == 1 {
+				for other := range 3 {
+					s.Net.Slow(s.Net.Host(int(leader)), s.Net.Host(1+other), 200*time.Millisecond)
+				}
+				slowing.Go(func() {
+					s.Pass(time.Second)
+					s.Net.HealAll()
+				})
+			}
+			b := &batch{node: leader, max: 50, wait: 5 * time.Second}
+			s.Must(s.takeLease(b))
+			slowing.Wait()
+			s.Must(b.respond(slices.Repeat(allOutcomes[:1], len(b.places))))
+			delivered += len(b.places)
+		}
+		if delivered != keys {
+			t.Errorf("%d of %d keys have got their first job", delivered, keys)
 		}
 	})
 }

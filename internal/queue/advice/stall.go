@@ -3,6 +3,7 @@ package advice
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -133,7 +134,7 @@ func (d *stallDetector) measure(q *QueueReading, s *Sample, now time.Time) perio
 	case atLimit:
 		p.allowed = 0
 	case s.Limits.PerSecond > 0:
-		p.allowed = min(p.allowed, int64(s.Limits.PerSecond*p.seconds))
+		p.allowed = min(p.allowed, int64(math.Ceil(s.Limits.PerSecond*p.seconds)))
 	}
 	if p.cause == "" && takes.MemorySeconds >= p.seconds/4 {
 		p.cause = queuewire.MemoryCause + "; " + queuewire.MemoryRemedy

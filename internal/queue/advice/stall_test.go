@@ -21,6 +21,7 @@ type stallRig struct {
 	flows        []share.Flow
 	waited       float64 // in each period
 	busy         int
+	limits       Limits
 	missing      string
 	othersUnread bool
 }
@@ -44,7 +45,7 @@ func (r *stallRig) run(d time.Duration) (a Advice) {
 			r.leader.Work.Add(f.Delivered, time.Millisecond)
 		}
 		a = r.tracker.Add(r.meter.Read(&Reading{
-			At: r.now, Consumers: max(1, r.busy), Leaders: []LeaderReading{r.leader}, Missing: r.missing,
+			At: r.now, Consumers: max(1, r.busy), Leaders: []LeaderReading{r.leader}, Missing: r.missing, Limits: r.limits,
 			Queues: []QueueReading{{Topic: "jobs", Flows: r.flows, Waits: map[int32]queuewire.Waits{1: r.waits}, OthersUnread: r.othersUnread}},
 		}))
 	}
@@ -68,6 +69,10 @@ func TestStallSymptom(t *testing.T) {
 		{"as fast as the brokers can", func(r *stallRig) { r.flows[0] = share.Flow{Ready: 86_000, Allowed: 86_000, Delivered: 5000} }, false},
 		{"busy workers with slow takes", func(r *stallRig) { r.busy = 30 }, false},
 		{"one starved worker among busy ones", func(r *stallRig) { r.busy, r.flows[0].Delivered = 30, 3 }, true},
+		{"a low rate that is not used", func(r *stallRig) {
+			r.flows[0] = share.Flow{Ready: 8000, Allowed: 8000, HasRate: true}
+			r.limits.PerSecond = 1.0 / 60
+		}, true},
 		{"at the limit", func(r *stallRig) { r.flows[0].AtLimit = true }, false},
 		{"a paused queue of the group has the slots", func(r *stallRig) {
 			r.flows[0] = share.Flow{Ready: 5, AtLimit: true}
@@ -134,6 +139,23 @@ func TestLongStallIsStuckToo(t *testing.T) {
 	r.flows[0].Delivered = 0
 	if a := r.run(stuckFor + time.Minute); a.State != Stuck || len(a.Stalls) != 1 || !strings.Contains(a.Text, "is stalled") {
 		t.Errorf("%+v", a)
+	}
+}
+
+// A worker that visits each node in turn waits for the empty partitions, and is not idle for that.
+func TestWaitsForEmptyPartitionsDoNotCapTheAdvice(t *testing.T) {
+	r := newStallRig()
+	r.waited = 0
+	r.flows = []share.Flow{{Ready: 86_000, Allowed: 86_000, Delivered: 100}, {FetchSeconds: 10}}
+	var s Sample
+	for period := range 3 {
+		s = r.meter.Read(&Reading{
+			At: epoch.Add(time.Duration(period) * 10 * time.Second), Consumers: 3, Leaders: []LeaderReading{{}},
+			Queues: []QueueReading{{Topic: "jobs", Flows: r.flows}},
+		})
+	}
+	if s.WorkersIdle {
+		t.Error("the workers count as idle")
 	}
 }
 

@@ -30,7 +30,7 @@ type permit struct {
 	running       int64
 	started       int64     // since the last request
 	want          int64     // how many more jobs the waiting fetches would take
-	used          time.Time // when a job last started, or more was granted
+	used          time.Time // when a job last started or was about to, or more was granted
 	// unsent is how many starts the limiter has counted for jobs that no worker has got. They can be used again
 	// until unsentUntil, because the limiter counts each start for a margin longer than the rate's period.
 	unsent      int64
@@ -207,7 +207,11 @@ func (p *Partition) awaitsKeys(most int64) (waits bool) {
 	keys := 0
 	for key := range s.NextKeys {
 		switch k := l.keys[key]; {
-		case key == 0 || l.spare(k, l.limits.Key) > 0:
+		case key == 0:
+		case l.spare(k, l.limits.Key) > 0:
+			if keys < needs { // the request for the other keys must not give this permit back
+				k.used = l.now
+			}
 		case full(k, l.limits.Key):
 			s.HoldKey(key)
 			continue

@@ -93,6 +93,7 @@ func TestCostOfAJobDoesNotGrowWithTheBacklog(t *testing.T) {
 	eachSeed(t, longtest.Seed(t), longtest.Count(t, 3, 15, 400), func(t *testing.T, seed uint64) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		settings, load := drawSettings(rng, false), drawWorkload(rng)
+		load.abandoned = 0 // while a worker waits for a lock to end, the only work is that of the periodic statistics
 		load.backlog = 600
 		load.keys = pick(rng, 3, 50, 600)
 		small := costPerJob(t, seed, settings, load)

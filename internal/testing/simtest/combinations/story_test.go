@@ -46,6 +46,7 @@ type workload struct {
 	batch       int     // records in each publish
 	take        int     // the maximum of each take
 	trouble     float64 // the share of jobs that are not acked
+	abandoned   float64 // the share of takes whose worker never responds, if there is trouble
 	work        time.Duration
 	protocols   []string
 }
@@ -65,6 +66,7 @@ func drawWorkload(rng *rand.Rand) workload {
 		batch:       pick(rng, 2, 5, 100),
 		take:        pick(rng, 1, 10, 100),
 		trouble:     pick(rng, 0, 0.1, 0.4),
+		abandoned:   0.03,
 		work:        pick(rng, 0, 0, 200*time.Millisecond),
 		protocols: pick(rng, []string{"HTTP"}, []string{"Kafka"}, []string{"AMQP"}, []string{"SQS FIFO"},
 			[]string{"HTTP", "Kafka", "paced Kafka", "AMQP"}),
@@ -85,6 +87,7 @@ type story struct {
 	holder       *queueapi.Holder
 	clients      []*simtest.Client
 	held         []*batch // that workers have yet to respond to
+	abandoned    []*batch // whose locks may not have ended yet
 	members      int      // how many Kafka members there have been
 	published    int
 	key          string // of the last job
@@ -298,8 +301,9 @@ func (s *story) respond(trouble float64) {
 	}
 	b := s.held[0]
 	s.held = s.held[1:]
-	if time.Now().After(b.until) || s.rng.Float64() < trouble/8 {
+	if time.Now().After(b.until) || trouble > 0 && s.rng.Float64() < s.load.abandoned {
 		s.note("a worker abandons %.100s", fmt.Sprint(b.places))
+		s.abandoned = append(s.abandoned, b)
 		return
 	}
 	outcomes := make([]queueapi.Outcome, len(b.jobs))

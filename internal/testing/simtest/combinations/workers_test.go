@@ -96,7 +96,7 @@ func (s *story) takeHeld(b *batch) error {
 	}
 }
 
-// takeKafka takes with ShareFetch requests in a new session, as the first member that has no batch.
+// takeKafka takes with ShareFetch requests in a new session, as a member that has no jobs.
 func (s *story) takeKafka(b *batch) error {
 	client := s.NewClient(1)
 	s.clients = append(s.clients, client)
@@ -222,12 +222,20 @@ func (s *story) drawTake(wait time.Duration) (*batch, func(*batch) error) {
 		b.node = leader(pick(s.rng, b.partitions...))
 		b.partitions = slices.DeleteFunc(b.partitions, func(partition int32) bool { return leader(partition) != b.node })
 		b.paced = b.protocol == "paced Kafka"
-		for b.member = 1; slices.ContainsFunc(s.held, func(other *batch) bool { return other.member == b.member }); {
-			b.member++
-		}
+		b.member = s.freeMember()
 		s.members = max(s.members, b.member)
 		return b, s.takeKafka
 	}
 	b.sameKey = b.protocol == "SQS FIFO"
 	return b, s.takeLease
+}
+
+// freeMember returns the first Kafka member that has no jobs.
+func (s *story) freeMember() int {
+	s.abandoned = slices.DeleteFunc(s.abandoned, func(b *batch) bool { return !slices.ContainsFunc(b.jobs, (*job).running) })
+	member := 1
+	for slices.ContainsFunc(slices.Concat(s.held, s.abandoned), func(b *batch) bool { return b.member == member }) {
+		member++
+	}
+	return member
 }

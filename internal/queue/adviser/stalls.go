@@ -34,8 +34,12 @@ func (r *adviceRound) queueReadings(u *group.Usage) (readings []advice.QueueRead
 		}
 		readings = append(readings, reading)
 	}
+	queues := 0
+	for range r.image.QueuesOfGroup(u.ID) {
+		queues++
+	}
 	for i := range readings {
-		readings[i].OthersUnread = len(readings) < len(u.Begun)
+		readings[i].OthersUnread = len(readings) < queues
 	}
 	return readings
 }

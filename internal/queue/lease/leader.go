@@ -172,7 +172,9 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 			}
 			return nil, 0, err
 		}
-		p.Fitted(len(a.offsets), a.cut)
+		if len(a.offsets) > 0 {
+			p.NoteJobBytes(len(a.body) / len(a.offsets))
+		}
 		for _, ack := range a.others {
 			p.Acknowledge(member, []share.Acknowledgement{ack}, func(error) {}) // after an error their locks run out
 		}

@@ -85,7 +85,6 @@ type takeAnswer struct {
 	offsets    []int64                 // of the jobs in body
 	begins     []int                   // where each of them begins in body; only kept for listByKey
 	full       bool                    // a job did not fit; later ones are left out too, as they may have its key
-	cut        bool                    // jobs were left out for their size
 	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
 }
 
@@ -224,7 +223,6 @@ func (a *takeAnswer) failBatch(h *record.Header, why error) {
 
 // returnRest gives back the jobs that are not in body, without decoding them.
 func (a *takeAnswer) returnRest() {
-	a.cut = len(a.deliveries) > 0
 	for _, offset := range slices.Sorted(maps.Keys(a.deliveries)) {
 		a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
 	}

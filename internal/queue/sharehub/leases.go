@@ -37,7 +37,6 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 			err = ErrAbandoned
 		}
 		if err == nil {
-			f.Limits.MaxRecords = p.fitting(f.Limits.MaxRecords)
 			taken, err = p.take(p.hub.now(), &f)
 		}
 		if f.Holder && len(taken.Deliveries) > 0 { // in one write with what it has settled

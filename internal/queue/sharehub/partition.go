@@ -109,7 +109,7 @@ type Partition struct {
 	asks        atomic.Bool  // checkTransactions is scheduled or running
 	lock        atomic.Int64 // LockDuration
 	maxRunning  atomic.Int64 // MaxRunning
-	fit         atomic.Int64 // see fitting; 0: all jobs have fitted
+	jobBytes    atomic.Int64 // see fitting; 0: not known yet
 	prioritized atomic.Bool  // the group has priorities
 	leaving     atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
 }

@@ -1,6 +1,7 @@
 package sharehub
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -309,26 +310,19 @@ func (p *Partition) delivered(f *Fetch, deliveries []share.Delivery) (at time.Ti
 	return at
 }
 
-// fitting returns how many of most jobs a lease should acquire. Compressed jobs may turn out not to fit into the response.
-// They go back, but have used up their part of a rate. So under a rate, a lease takes only about as many jobs as have fitted
-// before. The caller holds mu.
-func (p *Partition) fitting(most int) int {
+// fitting returns how many jobs a lease may acquire, beginning with the batches of k. Compressed jobs may turn out not to
+// fit into the response. They go back, but have used up their part of a rate. So under a rate, their size is taken to be
+// that of the previous jobs, and large at first. The caller holds mu.
+func (p *Partition) fitting(f *Fetch, k *logScan) int64 {
 	limits := &p.mu.config.Limits
-	if fit := int(p.fit.Load()); fit > 0 && (limits.Queue.Rate > 0 || limits.Key.Rate > 0) {
-		return min(most, fit)
+	if !f.lease || !k.compressed || limits.Queue.Rate == 0 && limits.Key.Rate == 0 {
+		return math.MaxInt64
 	}
-	return most
+	return max(1, int64(f.MaxBytes)/cmp.Or(p.jobBytes.Load(), fewBytes))
 }
 
-// Fitted says how many jobs a response has, and whether others were left out for their size.
-func (p *Partition) Fitted(jobs int, cut bool) {
-	switch fit := p.fit.Load(); {
-	case cut:
-		p.fit.Store(int64(jobs))
-	case fit > 0 && int64(jobs) >= fit: // the jobs may have become smaller
-		p.fit.Store(fit + 1 + fit/8)
-	}
-}
+// NoteJobBytes records the average size of the jobs in a response.
+func (p *Partition) NoteJobBytes(bytes int) { p.jobBytes.Store(int64(bytes)) }
 
 // onTime is how long jobs may always take from the partition to the answer.
 const onTime = 100 * time.Millisecond

@@ -161,6 +161,7 @@ func delivers(deliveries []share.Delivery, first, last int64) bool {
 func (p *Partition) acquire(now time.Time, f *Fetch, limits share.Limits, k *logScan, records log.Range) (t Taken) {
 	others := &p.mu.scattered
 	others.begin(p, f, k)
+	limits.MaxRecords = int(min(int64(limits.MaxRecords), p.fitting(f, k)))
 	limits.Find = others.find
 	limits.ReadOn = others.readOn
 	t.Deliveries = p.mu.share.Acquire(now, f.Member, k.reading, limits)

@@ -49,7 +49,7 @@ func TestLargeCompressedJobsGetTheWholeRate(t *testing.T) {
 			s.Must(b.respond(slices.Repeat(allOutcomes[:1], len(b.places))))
 			delivered += len(b.places)
 		}
-		if delivered < jobs*2/3 {
+		if delivered != jobs {
 			t.Errorf("four periods have delivered %d jobs, and allow %d", delivered, jobs)
 		}
 	})

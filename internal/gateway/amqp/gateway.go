@@ -159,8 +159,8 @@ func (g *Gateway) Close(ctx context.Context) (err error) {
 	g.close()
 	g.eachConn(func(c *conn) { c.fail(errShutdown) })
 	cut := func() {
+		g.eachConn((*conn).cut) // first, because feeds that end would tell the consumers that their queues are gone
 		g.abort()
-		g.eachConn((*conn).cut)
 	}
 	stop := context.AfterFunc(ctx, cut)
 	g.readers.Wait()

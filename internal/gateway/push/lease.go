@@ -57,6 +57,11 @@ func (l limits) endAtMaxRunning(ctx context.Context) (context.Context, context.C
 func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request, limits limits) {
 	receipts := []string{j.Receipt}
 	leaseEnd := time.Now().Add(limits.lease())
+	abandonUntil := leaseEnd
+	if limits.maxRunning > 0 { // a lock that lasts beyond that time would make the attempt count
+		abandonUntil = time.Now().Add(min(limits.lease(), limits.maxRunning-settleWithin))
+	}
+	place := flow.Place{Partition: j.Partition, Offset: j.Offset}
 	held, stopChecks := w.watch(posting, receipts, leaseEnd)
 	running, stopClock := limits.endAtMaxRunning(held)
 	result := w.Post(running, &j.Job, limits.timeout)
@@ -69,7 +74,9 @@ func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request
 	case is(cause, queueapi.RanTooLong):
 		result.Outcome = queueapi.Outcome{Verdict: queueapi.Release, Reason: queuewire.RanTooLong} // its kind decides whether that counts
 	case cause != nil && result.Verdict != queueapi.Ack && result.Kind != flow.Refused:
-		result = Result{Kind: flow.CutOff, Outcome: queueapi.Outcome{Verdict: queueapi.Abandon, Time: lockUntil(leaseEnd)}}
+		w.finish(posting, receipts, queueapi.Outcome{Verdict: queueapi.Abandon, Time: lockUntil(abandonUntil)}, limits)
+		w.keepSlotWhileLocked(posting, request, place, leaseEnd)
+		return
 	}
 	w.finish(posting, receipts, w.end(request, result), limits)
 }

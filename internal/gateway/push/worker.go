@@ -76,6 +76,7 @@ func NewWorker(cfg WorkerConfig) *Worker {
 func (w *Worker) Run(taking, posting context.Context) {
 	defer w.tasks.Wait()
 	w.Queues.AwaitResume(taking)
+	w.occupyLockedSlots(taking)
 	for failures := 0; taking.Err() == nil; {
 		room, look, pause := w.room()
 		if room == 0 && !look {
@@ -112,7 +113,8 @@ func (w *Worker) Run(taking, posting context.Context) {
 
 // room returns how many jobs to take, and whether to look at the next ones first. If neither, it is worth asking again after pause.
 func (w *Worker) room() (jobs int, look bool, pause time.Duration) {
-	cfg := flow.Config{Slots: w.Most(), Grace: units.Millis(w.Queues.Config(w.Queue).PushGraceMillis)}
+	c := w.Queues.Config(w.Queue)
+	cfg := flow.Config{Slots: w.Most(), Grace: units.Millis(c.PushGraceMillis), HasRate: c.Rate.Jobs > 0 || c.KeyRate.Jobs > 0}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.flow.Config = cfg
@@ -175,11 +177,17 @@ func flowJobs(jobs []heldJob) []flow.Job {
 	for i := range jobs {
 		j := &jobs[i]
 		taken[i] = flow.Job{Place: flow.Place{Partition: j.Partition, Offset: j.Offset}, Bytes: len(j.Value), Published: time.UnixMilli(j.Timestamp)}
-		if len(j.Key) > 0 {
-			taken[i].Key = xxhash.Sum64(j.Key)
-		}
+		taken[i].Key = hashOfKey(j.Key)
 	}
 	return taken
+}
+
+// hashOfKey returns flow.Job.Key.
+func hashOfKey(key []byte) uint64 {
+	if len(key) == 0 {
+		return 0
+	}
+	return xxhash.Sum64(key)
 }
 
 func (w *Worker) choose(jobs []heldJob) []flow.Choice {

@@ -31,8 +31,9 @@ var backoff = wait.Backoff{First: firstPause, Max: longestPause}
 
 // Config has the queue's settings. It may change between calls.
 type Config struct {
-	Slots int           // the most open requests; at least 1
-	Grace time.Duration // how long a job's failures may be taken for an outage
+	Slots   int           // the most open requests; at least 1
+	Grace   time.Duration // how long a job's failures may be taken for an outage
+	HasRate bool          // each job that is taken counts against a rate, even if it goes back
 }
 
 // Place names a job.
@@ -53,7 +54,11 @@ type Job struct {
 type Request struct {
 	job   Job
 	began event
+	at    time.Time
 	probe bool
+	slow  bool // its key had timed out when it began
+	// These are Flow.succeeded and keyRecord.succeeded when it began. A success while it hangs shows only that an outage has ended.
+	succeeded, keySucceeded event
 }
 
 // Wait says how a job goes back to the queue without counting as an attempt.
@@ -74,20 +79,32 @@ type event int64
 // failedJob is a job that has failed and is not finished yet.
 type failedJob struct {
 	failures int       // of any kind; they set its backoff
-	failed   event     // its last failure
+	failed   event     // the start of its last request
 	due      time.Time // when it should come back
 
-	// These describe its current series of failures that could be an outage. A 429 or a refused connection ends it.
+	before tally // Flow.tally at its last failure
+
+	// These describe its failures that could be an outage.
 	unclear      int
 	unclearSince time.Time
+	suspicious   int // those with evidence against the job
+}
+
+// tally counts the ends of requests.
+type tally struct{ successes, failures int }
+
+// mostlySucceeds reports whether at least four of five requests have succeeded since an earlier tally.
+func (t tally) mostlySucceeds(before tally) bool {
+	return t.successes-before.successes >= 4*(t.failures-before.failures)
 }
 
 // keyRecord has the recent results of a key.
 type keyRecord struct {
-	worked    bool  // one of its jobs has succeeded, or may have before the Flow began
-	succeeded event // the latest start of such a request
-	failing   bool  // its last result was a failure
-	timedOut  bool  // that failure was a timeout
+	worked    bool          // one of its jobs has succeeded, or may have before the Flow began
+	succeeded event         // the latest start of such a request
+	failing   bool          // its last result was a failure
+	timedOut  bool          // that failure was a timeout
+	took      time.Duration // its last request that got a response
 }
 
 // busyKey is a key with open requests.
@@ -103,6 +120,9 @@ type Flow struct {
 	events event
 
 	open      int
+	openSlow  int       // the open requests with Request.slow
+	lastEnd   time.Time // when a request last ended, or else began while none was open
+	tally     tally
 	withheld  int       // by how many slots failures have shrunk the window
 	succeeded event     // the latest start of a request that has succeeded
 	recovered time.Time // when a job that had failed before has last succeeded

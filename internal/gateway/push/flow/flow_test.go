@@ -420,3 +420,141 @@ func TestBanThatEachRequestRenewsEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestFailingKeyDoesNotPauseRareJobsOfOthers(t *testing.T) {
+	for name, refusal := range map[string]answer{
+		"429": {kind: Throttled, took: quick, retryAfter: 100 * time.Second}, "503": {kind: Unavailable, took: quick},
+	} {
+		m := newModel(16, byJob(func(*model, *job) answer { return refusal }, works(work)))
+		m.publish(60, 1, true)
+		for range 10 {
+			m.run(45*time.Second).publish(1, 2, false)
+		}
+		if m.run(5 * time.Second).check(t); m.done != 10 || m.longestWait > 3*time.Second {
+			t.Errorf("%s: %d jobs are done, and one has waited for %v", name, m.done, m.longestWait)
+		}
+	}
+}
+
+func TestRequestThatHangsBeyondAnOutageDoesNotCount(t *testing.T) {
+	m := newModel(16, during(0, 100*time.Second, always(TimedOut, 45*time.Second), works(work)))
+	m.publish(3, 0, false)
+	m.run(102 * time.Second)
+	shape{}.trickle(m, 20, 5*time.Second)
+	if m.counted > 0 || m.done != 23 {
+		t.Errorf("%d failures have counted, and %d jobs are done", m.counted, m.done)
+	}
+}
+
+func TestSecondOutageGetsFewRequestsToo(t *testing.T) {
+	down := always(Unavailable, quick)
+	m := newModel(16, during(3*time.Second, 13*time.Second, down, during(70*time.Second, time.Hour, down, works(2*time.Second))))
+	m.publish(1200, 0, false)
+	before := m.run(70 * time.Second).requests
+	if got := m.run(time.Minute).requests - before; got > 100 || !m.flow.Status(m.clock()).Down {
+		t.Errorf("it gets %d requests in a minute; the status is %+v", got, m.flow.Status(m.clock()))
+	}
+}
+
+func TestJobThatCrashesItsHandlerDies(t *testing.T) {
+	var upAt time.Duration
+	m := newModel(16, func(m *model, j *job) answer {
+		switch {
+		case m.now < upAt:
+			return answer{kind: Refused, took: quick}
+		case j.bad:
+			upAt = m.now + 35*time.Second
+			return answer{kind: Unavailable, took: quick}
+		}
+		return answer{kind: Succeeded, took: work}
+	})
+	m.publish(1, 0, true)
+	shape{}.trickle(m, 600, 2*time.Second)
+	if m.run(time.Minute).check(t); m.dead != 1 || m.done != 600 {
+		t.Errorf("%d jobs are dead, and %d are done", m.dead, m.done)
+	}
+}
+
+func TestSlowHealthyKeyKeepsItsSlotBusy(t *testing.T) {
+	m := newModel(2, works(1300*time.Millisecond))
+	m.publish(700, 1, false)
+	if m.run(130*time.Second).done < 95 {
+		t.Errorf("%d jobs are done, of about 100", m.done)
+	}
+}
+
+func TestLastSlotUsesUpLittleOfARate(t *testing.T) {
+	m := newModel(2, works(800*time.Millisecond))
+	m.flow.HasRate = true
+	m.publish(200, 1, false)
+	if m.run(time.Minute).done < 70 || m.skips > 3 {
+		t.Errorf("%d jobs are done, and %d went back", m.done, m.skips)
+	}
+}
+
+func TestOneSuccessBetweenTwoOutagesProvesNothing(t *testing.T) {
+	down := always(Unavailable, quick)
+	m := newModel(16, during(0, 40*time.Second, down, during(42*time.Second, 100*time.Second, down, works(work))))
+	m.publish(5, 0, false)
+	m.run(41*time.Second).publish(1, 0, false)
+	if m.run(3*time.Minute).counted > 0 || m.done != 6 {
+		t.Errorf("%d failures have counted, and %d jobs are done", m.counted, m.done)
+	}
+}
+
+func TestBadJobDiesAtAFlakyEndpoint(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind   Kind
+		oneIn  int
+		within time.Duration
+	}{"some 503": {Unavailable, 20, 5 * time.Minute}, "many 429": {Throttled, 3, 70 * time.Minute}} {
+		m := newModel(16, func(m *model, j *job) answer {
+			switch {
+			case m.random.IntN(c.oneIn) == 0:
+				return answer{kind: c.kind, took: quick}
+			case j.bad:
+				return answer{kind: Unavailable, took: quick}
+			}
+			return answer{kind: Succeeded, took: work}
+		})
+		m.publish(1, 0, true)
+		shape{}.trickle(m, int(c.within/time.Second), time.Second)
+		if m.check(t); m.dead != 1 {
+			t.Errorf("%s: %d jobs are dead after %v", name, m.dead, m.now)
+		}
+	}
+}
+
+func TestKeysThatHaveTimedOutShareHalfOfTheSlots(t *testing.T) {
+	m := newModel(16, byJob(always(TimedOut, 20*time.Second), works(work)))
+	for i := range 200 {
+		m.publish(1, uint64(100+i%20), true)
+	}
+	m.run(2 * time.Minute)
+	for i := range 200 {
+		m.run(time.Second).publish(1, uint64(1+i%5), false)
+	}
+	if m.run(35*time.Second).done != 200 {
+		t.Errorf("%d of 200 good jobs are done", m.done)
+	}
+}
+
+// The handler has two threads, and goes on with requests that have timed out.
+func TestOverloadedHandlerGetsFewerRequests(t *testing.T) {
+	const timeout, each = 15 * time.Second, 3 * time.Second
+	var threadsFreeAt [2]time.Duration
+	m := newModel(16, func(m *model, _ *job) answer {
+		free := &threadsFreeAt[m.requests%2]
+		*free = max(*free, m.now) + each
+		if *free-m.now > timeout {
+			return answer{kind: TimedOut, took: timeout}
+		}
+		return answer{kind: Succeeded, took: *free - m.now}
+	})
+	m.publish(2000, 0, false)
+	before := m.run(10 * time.Minute).done
+	t.Logf("%d jobs are done in the second ten minutes, of 400", m.run(10*time.Minute).done-before)
+	if m.check(t); m.done-before < 40 {
+		t.Errorf("only %d jobs are done in the second ten minutes", m.done-before)
+	}
+}

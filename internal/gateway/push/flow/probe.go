@@ -48,6 +48,15 @@ func (f *Flow) consider(j Job) {
 	}
 }
 
+// probeEarly ends the pause for a job whose key is not failing, as long as the failures concern only a few keys.
+func (f *Flow) probeEarly(now time.Time, j Job) {
+	if f.key(j.Key).failing || !now.Before(f.nextProbe) || f.open >= f.Slots || !f.streak.addKey(j.Key) {
+		return
+	}
+	f.nextProbe = now
+	f.search.best = &candidate{Place: j.Place, rank: [5]int64{-1}}
+}
+
 // waitForProbe returns how a job waits during a search. The best job comes back at the time of the probe, and the
 // others a moment later. By then any job will do, because the best one may have been cancelled.
 func (f *Flow) waitForProbe(now time.Time, j Job) Wait {
@@ -68,6 +77,14 @@ func (s *search) passedAt(job Place) event {
 		return s.began
 	}
 	return 0
+}
+
+// endRowAt is called for a job that has succeeded. The skipped jobs after it are in no row of bad jobs, so their
+// failures would show a new outage.
+func (s *search) endRowAt(job Place) {
+	if last, ok := s.passed[job.Partition]; ok {
+		s.passed[job.Partition] = min(last, job.Offset)
+	}
 }
 
 func weightOf(j Job) int { return 1 + j.Bytes/skipBytes }

@@ -1,6 +1,9 @@
 package flow
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Kind is what the end of a request says about its job and the endpoint.
 type Kind int8
@@ -30,29 +33,44 @@ type streak struct {
 	failures int
 	inWindow int // those since the window was last halved
 	began    time.Time
-	several  bool // different jobs have failed
-	refused  bool // the last failure was a refused connection
-	down     bool // the endpoint gets only probes
-	probes   int  // that were started
+	several  bool     // different jobs have failed
+	refused  bool     // the last failure was a refused connection
+	down     bool     // the endpoint gets only probes
+	probes   int      // that were started
+	keys     []uint64 // that have failed or were probed early, up to fewKeys
+}
+
+// addKey reports whether a key is new to the streak, and one of its first few.
+func (s *streak) addKey(key uint64) bool {
+	const fewKeys = downAfter / 2
+	if len(s.keys) >= fewKeys || slices.Contains(s.keys, key) {
+		return false
+	}
+	s.keys = append(s.keys, key)
+	return true
 }
 
 // End notes the result of a request. After a failure it returns how the job waits, unless the failure counts as an attempt.
 func (f *Flow) End(now time.Time, r *Request, kind Kind, retryAfter time.Duration) (w Wait, counts bool) {
-	f.release(now, r.job.Key)
+	f.release(now, r)
 	switch kind {
 	case CutOff:
 	case Answered, Succeeded:
 		f.answered(now, r, kind)
 	case Refused:
 		f.endpointFailed(now, r, kind, 0)
-		f.expect(r.job.Place, f.nextProbe)
-		if j := f.jobs[r.job.Place]; j != nil {
-			j.unclear = 0
+		// A job that has failed before may be what crashes the handler, so it must not be the first after each restart.
+		if j := f.jobs[r.job.Place]; j != nil && j.unclear > 0 {
+			w = Wait{Delay: backoff.Pause(j.failures), Behind: true}
+			f.expect(r.job.Place, now.Add(w.Delay))
+		}
+		if w.Delay == 0 {
+			f.expect(r.job.Place, f.nextProbe)
 		}
 	default:
 		return f.failed(now, r, kind, retryAfter)
 	}
-	return Wait{}, false
+	return w, false
 }
 
 // answered ends an outage, and widens the window by one slot.
@@ -60,13 +78,18 @@ func (f *Flow) answered(now time.Time, r *Request, kind Kind) {
 	k := f.key(r.job.Key)
 	k.failing = false
 	k.timedOut = false
+	k.took = now.Sub(r.at)
 	if kind == Succeeded {
 		// The start is the evidence, because a server that shuts down still finishes its older requests.
 		f.succeeded = max(f.succeeded, r.began)
 		k.succeeded = max(k.succeeded, r.began)
 		k.worked = true
+		f.tally.successes++
 		if f.jobs[r.job.Place] != nil {
 			f.recovered = now
+		}
+		if !r.probe {
+			f.search.endRowAt(r.job.Place)
 		}
 	}
 	f.setKey(r.job.Key, k)
@@ -85,30 +108,30 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 
 	j := f.jobs[r.job.Place]
 	if j == nil {
-		j = &failedJob{failed: f.search.passedAt(r.job.Place)}
+		j = &failedJob{}
+		if kind != TimedOut { // timeouts always slow the queue down, because the endpoint may be overloaded
+			j.failed = f.search.passedAt(r.job.Place)
+		}
 	}
-	// The job is at fault if others have succeeded since its last turn. That proves nothing while retries succeed,
-	// because the endpoint then fails by chance, as it does at a rate limit.
-	jobsFault := j.failed != 0 && f.succeeded > j.failed && now.Sub(f.recovered) > longestPause
+	// The job is at fault if others have succeeded since its last request. That proves nothing while many requests fail
+	// and their retries succeed, because the endpoint then fails by chance, as it does at a rate limit.
+	byChance := now.Sub(f.recovered) <= longestPause && !f.tally.mostlySucceeds(j.before)
+	jobsFault := j.failed != 0 && r.succeeded > j.failed && !byChance
 	if !jobsFault {
 		f.endpointFailed(now, r, kind, retryAfter)
 	}
-	if kind == Throttled {
-		j.unclear = 0
-	} else {
-		if j.unclear == 0 {
-			j.unclearSince = now
-		}
-		j.unclear++
-		keyIsDown := k.worked && k.succeeded < j.failed
-		counts = j.unclear > freeFailures && (jobsFault && !keyIsDown || now.Sub(j.unclearSince) >= f.Grace)
+	f.tally.failures++
+	j.before = f.tally
+	if kind != Throttled {
+		keyIsDown := k.worked && r.keySucceeded < j.failed
+		counts = j.noteUnclear(now, jobsFault && !keyIsDown, f.Grace)
 	}
 
 	w.Delay = max(backoff.Pause(j.failures), retryAfter)
 	w.Behind = j.failures > 0 || jobsFault || kind == TimedOut
 	j.failures++
 	f.lastFailed = r.job.Place
-	j.failed = f.nextEvent()
+	j.failed = r.began
 	if len(f.jobs) < mostJobs {
 		f.jobs[r.job.Place] = j
 	} else if f.jobs[r.job.Place] == nil { // it must not take the time of the jobs whose failures can count
@@ -116,6 +139,19 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 	}
 	f.expect(r.job.Place, now.Add(w.Delay))
 	return w, counts
+}
+
+// noteUnclear is rule 2: it reports whether a failure that could be an outage counts. Evidence is needed twice, because
+// a single success may lie between two outages.
+func (j *failedJob) noteUnclear(now time.Time, evidence bool, grace time.Duration) (counts bool) {
+	if j.unclear == 0 {
+		j.unclearSince = now
+	}
+	j.unclear++
+	if evidence {
+		j.suspicious++
+	}
+	return j.unclear > freeFailures && (evidence && j.suspicious >= freeFailures || now.Sub(j.unclearSince) >= grace)
 }
 
 // endpointFailed halves the window after more failures than it has slots. Below one slot, the endpoint is down.
@@ -126,6 +162,7 @@ func (f *Flow) endpointFailed(now time.Time, r *Request, kind Kind, retryAfter t
 	}
 	s.several = s.several || s.failures > 0 && f.lastFailed != r.job.Place
 	s.refused = kind == Refused
+	s.addKey(r.job.Key)
 	s.failures++
 	s.inWindow++
 	switch window := f.window(); {

@@ -7,7 +7,7 @@ import "time"
 func (f *Flow) Room(now time.Time) (jobs int, look bool, after time.Duration) {
 	f.forget(now)
 	jobs = f.free(now)
-	if jobs > 0 && f.open+jobs == f.Slots && now.Before(f.reservedUntil) {
+	if jobs > 0 && f.open+jobs == f.Slots && now.Before(f.reservedUntil) && !f.hangs(now, f.reservedFrom) {
 		jobs--
 	}
 	after = firstPause
@@ -20,12 +20,13 @@ func (f *Flow) Room(now time.Time) (jobs int, look bool, after time.Duration) {
 	return jobs, jobs > 0 && f.skipping, after
 }
 
-// free returns how many requests may start. A probe does not wait for open requests, because these may hang.
+// free returns how many requests may start. A probe does not wait for open requests, because these may hang. Nor does the
+// window stay small after an outage just because jobs take long.
 func (f *Flow) free(now time.Time) int {
 	switch {
 	case !f.streak.down && f.open < f.window():
 		return f.window() - f.open
-	case f.open < f.Slots && !now.Before(f.nextProbe):
+	case f.open < f.Slots && !now.Before(f.nextProbe) && (f.streak.down || f.streak.failures == 0):
 		return 1
 	}
 	return 0
@@ -53,6 +54,9 @@ func (f *Flow) Choose(now time.Time, jobs []Job) []Choice {
 		case f.hasItsShare(j.Key): // one of its requests will probably end soon, so the job keeps its place
 			f.reservedFrom = j.Key
 			f.reservedUntil = now.Add(firstPause)
+			if f.HasRate { // to find out again would use up a start
+				f.reservedUntil = now.Add(longestPause)
+			}
 		default:
 			choices[i].Request = f.begin(now, j)
 		}
@@ -60,18 +64,20 @@ func (f *Flow) Choose(now time.Time, jobs []Job) []Choice {
 	return choices
 }
 
-// hasItsShare is rule 4: a key with an open request may not take the last slot, nor the last half after a timeout.
+// hasItsShare is rule 4: a key with an open request may not take the last slot, nor the last half after a timeout. All
+// keys that have timed out get no more than half together.
 func (f *Flow) hasItsShare(key uint64) bool {
-	kept := 1
-	if f.key(key).timedOut {
+	kept, timedOut := 1, f.key(key).timedOut
+	if timedOut {
 		kept = f.Slots / 2
 	}
-	return f.busy[key].open > 0 && f.Slots-f.open <= kept
+	return f.busy[key].open > 0 && f.Slots-f.open <= kept || timedOut && f.openSlow >= max(1, f.Slots/2)
 }
 
-// hangs reports whether a key has its share, and is not about to free a slot.
+// hangs reports whether a key has its share, and is not about to free a slot: its requests take much longer than before.
 func (f *Flow) hangs(now time.Time, key uint64) bool {
-	return f.hasItsShare(key) && (f.key(key).timedOut || now.Sub(f.busy[key].silentSince) >= firstPause)
+	k := f.key(key)
+	return f.hasItsShare(key) && (k.timedOut || now.Sub(f.busy[key].silentSince) >= max(firstPause, 2*k.took))
 }
 
 // skip returns a delay for each job that must make way for the jobs behind it.
@@ -79,6 +85,7 @@ func (f *Flow) skip(now time.Time, jobs []Job) []Wait {
 	for _, j := range jobs {
 		if f.searches() && !f.hangs(now, j.Key) {
 			f.consider(j)
+			f.probeEarly(now, j)
 		}
 	}
 	f.skipping = false
@@ -105,15 +112,28 @@ func (f *Flow) waitForKey(now time.Time, j Job) Wait {
 	return Wait{Delay: delay.Truncate(firstPause) + firstPause}
 }
 
+// Occupy takes a slot for a request that another Flow has started, and that may still run. End it with CutOff.
+func (f *Flow) Occupy(now time.Time, j Job) *Request { return f.begin(now, j) }
+
 func (f *Flow) begin(now time.Time, j Job) *Request {
-	r := &Request{job: j, began: f.nextEvent(), probe: f.streak.down}
+	r := &Request{job: j, began: f.nextEvent(), at: now, probe: f.streak.down, succeeded: f.succeeded, keySucceeded: f.key(j.Key).succeeded}
+	if j.Key != f.reservedFrom {
+		f.reservedUntil = time.Time{}
+	}
 	if r.probe {
 		f.streak.probes++
 		f.search.best = nil
 		f.search.skipped = 0
 	}
 	f.nextProbe = now.Add(backoff.Pause((f.streak.probes - 1) / 2)) // twice for each pause: once by rank, once at random
+	if f.open == 0 {
+		f.lastEnd = now
+	}
 	f.open++
+	if f.key(j.Key).timedOut {
+		r.slow = true
+		f.openSlow++
+	}
 	if j.Key != 0 {
 		k := f.busy[j.Key]
 		if k.open == 0 {
@@ -126,14 +146,19 @@ func (f *Flow) begin(now time.Time, j Job) *Request {
 }
 
 // release frees the slot of a request.
-func (f *Flow) release(now time.Time, key uint64) {
+func (f *Flow) release(now time.Time, r *Request) {
+	key := r.job.Key
+	f.lastEnd = now
 	f.open--
+	if r.slow {
+		f.openSlow--
+	}
 	if open := f.busy[key].open - 1; open > 0 {
 		f.busy[key] = busyKey{open: open, silentSince: now}
 		return
 	}
 	delete(f.busy, key)
-	if key == f.reservedFrom {
+	if key == f.reservedFrom && !f.HasRate {
 		f.reservedUntil = time.Time{}
 	}
 }

@@ -10,9 +10,10 @@ type Status struct {
 	Since time.Time // of the first failure, if Down or Alone
 	Next  time.Time // of the next attempt, if Down or Alone
 
-	Hanging int   // the open requests of keys whose other jobs are skipped
-	Jobs    int   // that wait after a failure
-	Job     Place // the last job that has failed
+	Silent  time.Duration // for how long all slots have been taken without a response, if that is long
+	Hanging int           // the open requests of keys whose other jobs are skipped
+	Jobs    int           // that wait after a failure
+	Job     Place         // the last job that has failed
 }
 
 // Status takes time in proportion to the jobs that have failed.
@@ -32,8 +33,11 @@ func (f *Flow) Status(now time.Time) (s Status) {
 			s.Next = j.due
 		}
 	}
-	if f.streak.down && (f.streak.several || f.streak.refused) {
+	if f.streak.down && (f.streak.several || f.streak.refused) && f.nextProbe.After(now) {
 		s.Next = f.nextProbe
+	}
+	if silent := now.Sub(f.lastEnd); f.open >= f.Slots && silent >= longestPause {
+		s.Silent = silent
 	}
 	for key, k := range f.busy {
 		if f.hangs(now, key) && now.Sub(f.skippedUntil) < longestPause {

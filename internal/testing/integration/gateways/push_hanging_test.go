@@ -81,3 +81,35 @@ func TestHangingKeysLeaveTheLastSlotToOthers(t *testing.T) {
 		})
 	}
 }
+
+func TestRestartDuringAHangUsesNoAttempt(t *testing.T) {
+	withPush(t, 1, `,"max_running_time":"40s","max_deliveries":1`, func(r *pushRig) {
+		recovers := time.Now().Add(time.Minute)
+		r.serve(func(q pushed, h http.Header) int {
+			if time.Now().Before(recovers) {
+				return hangUnlessGood(q, h)
+			}
+			return http.StatusOK
+		})
+		r.publish("one", "two")
+		r.Pass(time.Second)
+		r.restart(1)
+		r.drain(0)
+	})
+}
+
+// The jobs whose requests were cut off still count for the queue's concurrency.
+func TestHangingKeyLeavesTheLastSlotAfterARestart(t *testing.T) {
+	withPush(t, 1, `,"concurrency":4,"partitions":1`, func(r *pushRig) {
+		r.serve(hangUnlessGood)
+		r.publishWithKey("big", "hangs", 20)
+		r.Pass(3 * time.Second)
+		r.restart(1)
+		r.Pass(10 * time.Second)
+		r.publishWithKey("small", "good", 5)
+		r.Pass(20 * time.Second)
+		if good := len(r.requestsFor("good")); good != 5 {
+			t.Errorf("%d of 5 good jobs were posted", good)
+		}
+	})
+}

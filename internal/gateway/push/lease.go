@@ -56,10 +56,11 @@ func (l limits) endAtMaxRunning(ctx context.Context) (context.Context, context.C
 // work posts one job, and settles it.
 func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request, limits limits) {
 	receipts := []string{j.Receipt}
-	leaseEnd := time.Now().Add(limits.lease())
+	began := time.Now()
+	leaseEnd := began.Add(limits.lease())
 	abandonUntil := leaseEnd
 	if limits.maxRunning > 0 { // a lock that lasts beyond that time would make the attempt count
-		abandonUntil = time.Now().Add(min(limits.lease(), limits.maxRunning-settleWithin))
+		abandonUntil = began.Add(min(limits.lease(), limits.maxRunning-settleWithin))
 	}
 	place := flow.Place{Partition: j.Partition, Offset: j.Offset}
 	held, stopChecks := w.watch(posting, receipts, leaseEnd)
@@ -78,6 +79,8 @@ func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request
 		w.keepSlotWhileLocked(posting, request, place, leaseEnd)
 		return
 	}
+	maxRunning := w.limits().maxRunning // it may have changed
+	result.overran = is(cause, queueapi.RanTooLong) || maxRunning > 0 && time.Since(began)+settleWithin >= maxRunning
 	w.finish(posting, receipts, w.end(request, result), limits)
 }
 

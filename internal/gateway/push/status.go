@@ -95,7 +95,7 @@ func (o outages) Collect(out chan<- prometheus.Metric) {
 	for _, found := range o.working.Range {
 		e := found.(*endpoint)
 		var down time.Duration
-		if f := e.flowStatus(); f.Down || f.Alone {
+		if f := e.flowStatus(); (f.Down || f.Alone) && !e.Queues.Config(e.Queue).Paused {
 			down = time.Since(f.Since)
 		}
 		if m, err := prometheus.NewConstMetric(outageDesc, prometheus.GaugeValue, down.Seconds(), e.Queue.Topic, e.Queue.Group); err == nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/gateway/push/flow"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -28,6 +27,8 @@ type Result struct {
 	queueapi.Outcome // unless it is a failure that uses up no delivery
 	Kind             flow.Kind
 	RetryAfter       time.Duration
+
+	overran bool // the queue's maximum running time has passed, or will before the job is settled
 }
 
 // WorkerConfig says what a Worker does. All fields are required.
@@ -176,7 +177,7 @@ func flowJobs(jobs []heldJob) []flow.Job {
 	taken := make([]flow.Job, len(jobs))
 	for i := range jobs {
 		j := &jobs[i]
-		taken[i] = flow.Job{Place: flow.Place{Partition: j.Partition, Offset: j.Offset}, Bytes: len(j.Value), Published: time.UnixMilli(j.Timestamp)}
+		taken[i] = flow.Job{Place: flow.Place{Partition: j.Partition, Offset: j.Offset}, Attempt: j.Attempt(), Bytes: len(j.Value), Published: time.UnixMilli(j.Timestamp)}
 		taken[i].Key = hashOfKey(j.Key)
 	}
 	return taken
@@ -207,7 +208,7 @@ func (w *Worker) end(request *flow.Request, r Result) queueapi.Outcome {
 		return r.Outcome
 	}
 	o := outcomeOf(how)
-	if r.Reason == queuewire.RanTooLong { // the queue would count a snooze after that time
+	if r.overran && how.Delay > 0 { // the queue would count a snooze after that time
 		o = queueapi.Outcome{Verdict: queueapi.Excuse, Time: how.Delay}
 	}
 	o.Reason = r.Reason

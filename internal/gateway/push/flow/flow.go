@@ -46,6 +46,7 @@ type Place struct {
 type Job struct {
 	Place
 	Key       uint64 // a hash; 0 if the job has no key
+	Attempt   int    // as the queue counts it, from 1
 	Bytes     int
 	Published time.Time
 }
@@ -87,7 +88,8 @@ type failedJob struct {
 	// These describe its failures that could be an outage.
 	unclear      int
 	unclearSince time.Time
-	suspicious   int // those with evidence against the job
+	suspicious   int  // those with evidence against the job
+	counted      bool // one of them has counted
 }
 
 // tally counts the ends of requests.

@@ -2,6 +2,7 @@ package flow
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -556,5 +557,41 @@ func TestOverloadedHandlerGetsFewerRequests(t *testing.T) {
 	t.Logf("%d jobs are done in the second ten minutes, of 400", m.run(10*time.Minute).done-before)
 	if m.check(t); m.done-before < 40 {
 		t.Errorf("only %d jobs are done in the second ten minutes", m.done-before)
+	}
+}
+
+func TestGoodJobsBehindARowOfSlowRefusals(t *testing.T) {
+	m := newModel(16, byJob(always(Throttled, 300*time.Millisecond), works(work)))
+	m.publish(2000, 1, true)
+	for i := range 300 {
+		m.publish(1, uint64(2+i%20), false)
+	}
+	if m.run(time.Minute).check(t); m.done != 300 {
+		t.Errorf("%d of 300 good jobs are done", m.done)
+	}
+}
+
+func TestJobsContinueRightAfterASlowProbe(t *testing.T) {
+	m := newModel(16, during(0, 4*time.Minute, always(Unavailable, quick), works(time.Second)))
+	m.publish(400, 0, false)
+	for m.done == 0 {
+		m.run(time.Second)
+	}
+	if m.run(10*time.Second).done < 20 {
+		t.Errorf("%d jobs are done 10 seconds after the probe", m.done)
+	}
+}
+
+func TestRedrivenJobGetsItsFreeFailuresAgain(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	f := New(now, Config{Slots: 1, Grace: time.Minute})
+	fails := func(attempt int) bool {
+		now = now.Add(time.Minute)
+		_, counts := f.End(now, f.Choose(now, []Job{{Attempt: attempt}})[0].Request, Unavailable, 0)
+		return counts
+	}
+	got := []bool{fails(1), fails(1), fails(1), fails(2), fails(1)}
+	if want := []bool{false, false, true, true, false}; !slices.Equal(got, want) {
+		t.Errorf("the failures count: %v, want %v", got, want)
 	}
 }

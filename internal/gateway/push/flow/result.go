@@ -107,7 +107,7 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 	f.setKey(r.job.Key, k)
 
 	j := f.jobs[r.job.Place]
-	if j == nil {
+	if j == nil || j.counted && r.job.Attempt == 1 { // a redriven job starts again
 		j = &failedJob{}
 		if kind != TimedOut { // timeouts always slow the queue down, because the endpoint may be overloaded
 			j.failed = f.search.passedAt(r.job.Place)
@@ -117,14 +117,18 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 	// and their retries succeed, because the endpoint then fails by chance, as it does at a rate limit.
 	byChance := now.Sub(f.recovered) <= longestPause && !f.tally.mostlySucceeds(j.before)
 	jobsFault := j.failed != 0 && r.succeeded > j.failed && !byChance
-	if !jobsFault {
+	switch {
+	case !jobsFault:
 		f.endpointFailed(now, r, kind, retryAfter)
+	case f.streak.failures == 0: // after a pause, a long row of bad jobs must not be worked through in one or two slots
+		f.withheld = max(0, f.withheld-1)
 	}
 	f.tally.failures++
 	j.before = f.tally
 	if kind != Throttled {
 		keyIsDown := k.worked && r.keySucceeded < j.failed
 		counts = j.noteUnclear(now, jobsFault && !keyIsDown, f.Grace)
+		j.counted = j.counted || counts
 	}
 
 	w.Delay = max(backoff.Pause(j.failures), retryAfter)
@@ -132,9 +136,9 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 	j.failures++
 	f.lastFailed = r.job.Place
 	j.failed = r.began
-	if len(f.jobs) < mostJobs {
+	if len(f.jobs) < mostJobs || f.jobs[r.job.Place] != nil {
 		f.jobs[r.job.Place] = j
-	} else if f.jobs[r.job.Place] == nil { // it must not take the time of the jobs whose failures can count
+	} else { // it must not take the time of the jobs whose failures can count
 		w = Wait{Delay: max(longestPause, retryAfter), Behind: true}
 	}
 	f.expect(r.job.Place, now.Add(w.Delay))

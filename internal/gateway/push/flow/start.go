@@ -15,7 +15,10 @@ func (f *Flow) Room(now time.Time) (jobs int, look bool, after time.Duration) {
 		after = min(after, f.nextProbe.Sub(now))
 	}
 	if f.searches() {
-		return jobs, jobs > 0 || now.Before(f.nextProbe) && f.search.skipped < mostJobs, after
+		// While a probe is open, it may still end the outage. Jobs that were skipped meanwhile would wait for a whole pause.
+		pause := f.nextProbe.Sub(now)
+		worthLooking := pause > 0 && (f.open == 0 || pause <= firstPause) && f.search.skipped < mostJobs
+		return jobs, jobs > 0 || worthLooking, after
 	}
 	return jobs, jobs > 0 && f.skipping, after
 }
@@ -24,8 +27,8 @@ func (f *Flow) Room(now time.Time) (jobs int, look bool, after time.Duration) {
 // window stay small after an outage just because jobs take long.
 func (f *Flow) free(now time.Time) int {
 	switch {
-	case !f.streak.down && f.open < f.window():
-		return f.window() - f.open
+	case !f.streak.down && f.open-f.openSlow < f.window() && f.open < f.Slots: // rule 4 limits the slow ones
+		return min(f.window()+f.openSlow, f.Slots) - f.open
 	case f.open < f.Slots && !now.Before(f.nextProbe) && (f.streak.down || f.streak.failures == 0):
 		return 1
 	}

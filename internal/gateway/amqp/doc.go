@@ -20,6 +20,7 @@
 // messages. One watches each connection that has room for unfinished messages. With a listener, one
 // follows the metadata, one checks rights again, and one deletes what is not used any more.
 // Each consumer of a stream has one, as has each consumer that waits for memory, and one deletes delay queues.
+// A timer moves the output of a connection to the disk if its client does not read it (output_parking.go).
 // One watches the leases (cut_off.go). [Gateway.Close] waits for all of them.
 //
 // # Locks

@@ -93,7 +93,15 @@ type failedJob struct {
 }
 
 // tally counts the ends of requests.
-type tally struct{ successes, failures int }
+type tally struct {
+	successes, failures int
+	firstFailures       int // those of jobs that had not failed before
+}
+
+// isPartialOutage reports whether more than a third of the new jobs have failed since an earlier tally.
+func (t tally) isPartialOutage(before tally) bool {
+	return 2*(t.firstFailures-before.firstFailures) > t.successes-before.successes
+}
 
 // mostlySucceeds reports whether at least four of five requests have succeeded since an earlier tally.
 func (t tally) mostlySucceeds(before tally) bool {

@@ -595,3 +595,17 @@ func TestRedrivenJobGetsItsFreeFailuresAgain(t *testing.T) {
 		t.Errorf("the failures count: %v, want %v", got, want)
 	}
 }
+
+// Half of the jobs need a database that is down for two minutes.
+func TestPartialOutageMakesNoDeadLetters(t *testing.T) {
+	m := newModel(16, func(m *model, j *job) answer {
+		if m.now < 2*time.Minute && j.Offset%2 == 0 {
+			return answer{kind: Unavailable, took: quick}
+		}
+		return answer{kind: Succeeded, took: work}
+	})
+	shape{}.trickle(m, 400, 500*time.Millisecond)
+	if m.check(t); m.done != 400 {
+		t.Errorf("%d of 400 jobs are done", m.done)
+	}
+}

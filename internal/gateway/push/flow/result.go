@@ -123,11 +123,16 @@ func (f *Flow) failed(now time.Time, r *Request, kind Kind, retryAfter time.Dura
 	case f.streak.failures == 0: // after a pause, a long row of bad jobs must not be worked through in one or two slots
 		f.withheld = max(0, f.withheld-1)
 	}
+	partialOutage := f.tally.isPartialOutage(j.before)
 	f.tally.failures++
+	if j.failures == 0 && len(f.jobs) < mostJobs { // otherwise it may have failed before
+		f.tally.firstFailures++
+	}
 	j.before = f.tally
 	if kind != Throttled {
 		keyIsDown := k.worked && r.keySucceeded < j.failed
-		counts = j.noteUnclear(now, jobsFault && !keyIsDown, f.Grace)
+		evidence := jobsFault && !keyIsDown && !partialOutage
+		counts = j.noteUnclear(now, evidence, f.Grace)
 		j.counted = j.counted || counts
 	}
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/finding/findingwire"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -34,6 +35,10 @@ func describeClusterOrCall(ctx context.Context, k *call) answer {
 	c, req := k.conn, k.request.(*kmsg.DescribeClusterRequest)
 	resp := c.describeCluster(ctx, req).(*kmsg.DescribeClusterResponse)
 	backupwire.SetHold(&resp.UnknownTags, c.srv.node.Image().Hold())
+	if findingwire.Asked(&req.UnknownTags) {
+		c.addFindings(resp)
+		return message{resp}
+	}
 	if asked, ok := backupwire.CallOf(&req.UnknownTags); ok {
 		return c.answerBackupCall(ctx, k, asked, resp)
 	}

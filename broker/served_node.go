@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/backup/cuts"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
@@ -29,6 +30,7 @@ type wholeNode interface {
 	peercall.Node
 	queue.Node
 	cuts.Node
+	Findings() *finding.Registry
 	LeadsAlone(id replication.GroupID) bool
 	Relays() map[int32]int32
 	Slack(node int32) time.Duration

@@ -171,6 +171,7 @@ func (s *Server) Serve(node Node) {
 	s.groups.Start()
 	s.host.Go(s.transactions.Run)
 	s.queues.Start()
+	s.addFindingSources()
 	s.node.AnswerPeers(s.peers.Answer)
 	s.host.Go(s.leaders.run)
 	for _, l := range s.listenerRules {

@@ -118,7 +118,7 @@ var requestSchemas = []requestSchema{
 	{57, 0, 2, 0, "UpdateFeatures", `timeout_ms:int32 feature_updates:[feature:string max_version_level:int16
 		allow_downgrade:bool@-0 upgrade_type:int8@1+] validate_only:bool@1+`},
 	{60, 0, 2, 0, "DescribeCluster", `include_cluster_authorized_operations:bool endpoint_type:int8@1+ include_fenced_brokers:bool@2+
-		#10000:queue_call:bytes #10001:edited_value:bytes #10010:backup_call:bytes #10030:mirror_call:bytes`},
+		#10000:queue_call:bytes #10001:edited_value:bytes #10010:backup_call:bytes #10030:mirror_call:bytes #10050:findings:int8`},
 	{61, 0, 0, 0, "DescribeProducers", `topics:[name:string partitions:[int32]]`},
 	{64, 0, 0, 0, "UnregisterBroker", `broker_id:int32 #10000:replace:int8`},
 	{65, 0, 0, 0, "DescribeTransactions", `transactional_ids:[string]`},

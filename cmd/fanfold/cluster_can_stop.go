@@ -16,9 +16,10 @@ func newClusterCanStop(a *app) *cobra.Command {
 		Use:   "can-stop NODE",
 		Short: "Tell whether the cluster goes on working without a node",
 		Long: `Tells whether a node can be stopped now. It cannot while other nodes are down,
-behind, slow or full, and a partition or the metadata needs it for its majority
-or for min.insync.replicas. Nor can it while it relays a broken link between two
-others. Exit status 0 means yes, 1 no.
+are behind or have a problem, such as a failed disk, and a partition or the
+metadata needs it for its majority or for min.insync.replicas. Nor can it while
+it relays a broken link between two others.
+Exit status 0 means yes, 1 no.
 
 Some partitions stop with the node at any time, such as those with one or two
 replicas. They are named, but waiting would not help them. So the answer is

@@ -115,6 +115,18 @@ func TestFullDiskOfAnotherNode(t *testing.T) {
 	succeed(t, "", "cluster", "can-stop", "2", "--strict")
 }
 
+// The scripted brokers report no findings, like those of Fanfold 0.5.
+func TestFailedDiskOfAnotherNode(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 3)
+	s.topic("quiet", 1<<20, []int32{1, 2, 3})
+	s.Lock()
+	s.nodes[3].silent = true
+	s.Unlock()
+	fail(t, exitFailed, "node 3 has a problem (its disk: ", "", "cluster", "can-stop", "2")
+	succeed(t, "", "cluster", "can-stop", "3", "--strict")
+}
+
 func TestSlowNode(t *testing.T) {
 	t.Parallel()
 	s := newScripted(t, 3)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -24,16 +25,18 @@ func newClusterStatus(a *app) *cobra.Command {
 A problem is broken now: a node is down or out of reach, the metadata or a
 partition has no leader, or a replica needs time to catch up. A risk works now,
 and would stop with one node or one rack: a topic with fewer than three
-replicas, for example. Both come with what to do about them.
+replicas, for example. A warning is about work that fails on healthy nodes: a
+stopped mirror, an old backup, a failing push or a stalled queue. Each comes
+with its remedy.
 
 Exit status 0 means that there is no problem, 1 that there is one. So it serves
 as a check in scripts, as before the next node of a rolling restart. Risks count
-only with --strict. Replicas that are being moved, and partitions that are not
-led by the first of their replicas, are told and are no problem.`,
+only with --strict, and warnings never do. Neither do replicas that are being
+moved, or partitions that are not led by their first replica.`,
 		Example: `  fanfold cluster status
   until fanfold cluster status >/dev/null; do sleep 1; done   # wait until all is well
   fanfold cluster status --strict                             # would it survive any one failure?
-  fanfold cluster status -o json | jq -r '.problems[].what, .risks[].what'`,
+  fanfold cluster status -o json | jq -r '.findings[].what'`,
 		Args:              withUsage(cobra.NoArgs),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -92,9 +95,10 @@ func (a *app) writeStatus(s *admin.Status) error {
 	if s.FeatureLevel != nil {
 		fmt.Fprintf(&out, "  version     %s\n", versionLine(s))
 	}
-	writeFindings(&out, a.outStyle.alert("Problems:"), s.Problems)
-	writeFindings(&out, a.outStyle.alert("Risks:"), findingsOf(s.Risks))
-	writeFindings(&out, a.outStyle.heading("To know:"), s.Notes)
+	writeFindings(&out, a.outStyle.alert("Problems:"), s.With(finding.Problem))
+	writeFindings(&out, a.outStyle.alert("Warnings:"), s.With(finding.Warning))
+	writeFindings(&out, a.outStyle.alert("Risks:"), s.With(finding.Risk))
+	writeFindings(&out, a.outStyle.heading("To know:"), s.With(finding.Note))
 	_, err := a.stdout.Write([]byte(out.String()))
 	return err
 }

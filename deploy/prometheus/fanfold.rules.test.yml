@@ -56,6 +56,8 @@ tests:
       - {series: 'up{job="fanfold", instance="b"}', values: "0x400"}
       - {series: 'fanfold_partitions_without_leader{job="fanfold", instance="a"}', values: "3x400"}
       - {series: 'fanfold_partitions_under_replicated{job="fanfold", instance="a"}', values: "5x400"}
+      - {series: 'fanfold_findings{job="fanfold", instance="a", source="disk", severity="problem"}', values: "1x400"}
+      - {series: 'fanfold_findings{job="fanfold", instance="a", source="mirror", severity="warning"}', values: "1x400"}
       - {series: 'fanfold_cluster_risks{job="fanfold", instance="a", kind="one_rack"}', values: "5x400"}
       - {series: 'fanfold_node_slack_seconds{job="fanfold", instance="a"}', values: "9x400"}
       - {series: 'fanfold_partitions_offline{job="fanfold", instance="a"}', values: "2x400"}
@@ -91,6 +93,7 @@ tests:
           - {labels: '{alertname="FanfoldPartitionsUnderReplicated"}', value: 1}
           - {labels: '{alertname="FanfoldClusterAtRisk"}', value: 1}
           - {labels: '{alertname="FanfoldNodeSlow"}', value: 1}
+          - {labels: '{alertname="FanfoldNodeProblem"}', value: 1}
           - {labels: '{alertname="FanfoldLinkBroken"}', value: 1}
           - {labels: '{alertname="FanfoldDamagedData"}', value: 1}
           - {labels: '{alertname="FanfoldDiskSlow"}', value: 1}

@@ -91,6 +91,14 @@ groups:
           summary: "Stored data on {{ $labels.instance }} is damaged"
           description: "Its log says which files. Check the disk."
 
+      - alert: FanfoldNodeProblem
+        expr: fanfold_findings{job="fanfold", severity="problem", source!="tiered_storage"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has a {{ $labels.source }} problem"
+          description: "fanfold cluster status shows the cause and the remedy. Stop no other node until it is fixed."
+
       - alert: FanfoldDiskSlow
         expr: histogram_quantile(0.99, sum by (job, namespace, instance, le) (rate(fanfold_log_sync_seconds_bucket{job="fanfold"}[5m]))) > 0.5
         for: 10m

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -85,6 +86,12 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 			causes = append(causes, fmt.Sprintf("node %d answers late", other.ID))
 		case len(other.noRoom) > 0:
 			causes = append(causes, fmt.Sprintf("node %d has a full disk", other.ID))
+		default:
+			for _, f := range other.findings() {
+				if f.Severity == finding.Problem {
+					causes = append(causes, fmt.Sprintf("node %d has a problem (%s)", other.ID, f.What))
+				}
+			}
 		}
 	}
 	_, under, _ := v.unhealthy()

@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/featurelevel"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
@@ -71,6 +72,10 @@ type Node struct {
 	slow     bool                 // it answers the other nodes late
 	noSeeds  bool
 	silent   bool // it is up, and does not answer this client
+
+	diskFailed      bool              // Problem is a disk's error
+	reported        []finding.Finding // by its services
+	reportsFindings bool              // false for Apache Kafka, and for Fanfold before 0.6
 }
 
 // diskUse has the bytes of each partition on a node's disk.
@@ -378,24 +383,19 @@ func (n *Node) takeDisks(resp *kmsg.DescribeLogDirsResponse) {
 			for _, p := range t.Partitions {
 				n.onDisk[TopicPartition{t.Topic, p.Partition}] += p.Size
 				bytes += p.Size
-				if takesNoRecords(dir.TotalBytes, dir.UsableBytes) {
+				if finding.TakesNoRecords(dir.TotalBytes, dir.UsableBytes) {
 					n.noRoom[TopicPartition{t.Topic, p.Partition}] = true
 				}
 			}
 		}
 	}
-	if err != nil {
-		n.Problem = cmp.Or(n.Problem, "its disk: "+ProtocolText(err, ""))
+	if err != nil && n.Problem == "" {
+		n.Problem = "its disk: " + ProtocolText(err, "")
+		n.diskFailed = true
 	}
 	if n.Bytes = &bytes; known && disk > 0 {
 		n.Free, n.Disk = &free, &disk
 	}
-}
-
-// takesNoRecords reports whether a node refuses producers for lack of space on a disk. The limits are
-// those of log.DiskReserve.
-func takesNoRecords(total, free int64) bool {
-	return free >= 0 && free < min(128<<20, total/10)
 }
 
 // ListNodes returns the ids of all nodes.
@@ -450,22 +450,8 @@ func (n *Node) Note() string {
 	if n.Problem != "" {
 		notes = append(notes, n.Problem)
 	}
-	if text := n.fullText(); text != "" {
-		notes = append(notes, text)
+	if text := finding.Fullness(count(n.Disk), count(n.Free)); text != "" {
+		notes = append(notes, "its disk is "+text)
 	}
 	return strings.Join(notes, "; ")
-}
-
-// fullAt is the share of a disk that may be in use before it is a problem.
-const fullAt = 0.95
-
-// fullText describes a disk that is nearly full. It is empty if the disk is not.
-func (n *Node) fullText() string {
-	if n.Free == nil || n.Disk == nil {
-		return ""
-	}
-	if float64(*n.Free) > float64(*n.Disk)*(1-fullAt) && !takesNoRecords(*n.Disk, *n.Free) {
-		return ""
-	}
-	return "its disk is " + strconv.Itoa(int(100*(1-float64(*n.Free)/float64(*n.Disk)))) + "% full"
 }

@@ -92,6 +92,7 @@ func gatherSafety(ctx context.Context, c *Client) (*Cluster, error) {
 		return nil, err
 	}
 	v.gatherSettings(ctx, c)
+	v.gatherFindings(ctx, c)
 	v.gatherDisks(ctx, c)
 	v.gatherLinks(ctx, c)
 	v.gatherProgress(ctx, c)
@@ -111,7 +112,7 @@ func (v *Cluster) safety() *risk.Cluster {
 		if n.slow {
 			slow = append(slow, n.ID)
 		}
-		c.Nodes = append(c.Nodes, risk.Node{ID: n.ID, Rack: n.Rack, Down: !n.Up})
+		c.Nodes = append(c.Nodes, risk.Node{ID: n.ID, Rack: n.Rack, Down: !n.Up, Health: n.health()})
 	}
 	for _, link := range v.brokenLinks() {
 		c.Links = append(c.Links, risk.Link(link))

@@ -9,7 +9,8 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// Risk is something that works now, and that the loss of one node or one rack would stop.
+// Risk is something that works now, and that the loss of one node or one rack would stop. A risk that a
+// service reports has the name of its source as Kind, and the affected node in Nodes.
 type Risk struct {
 	Kind risk.Kind `json:"kind"`
 	Finding

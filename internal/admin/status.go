@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -20,6 +21,7 @@ type Status struct {
 	Safe            bool                 `json:"safe"`                    // well, and without risks
 	Hold            cluster.Hold         `json:"hold,omitempty"`          // of a restored cluster
 	FeatureLevel    *FeatureLevel        `json:"feature_level,omitempty"` // nil: the brokers do not report it
+	Findings        []finding.Finding    `json:"findings"`                // the next three fields are views of this list
 	Problems        []Finding            `json:"problems"`
 	Risks           []Risk               `json:"risks"`
 	Notes           []Finding            `json:"notes"`
@@ -38,12 +40,16 @@ type Status struct {
 	LedElsewhere    int                  `json:"not_led_by_preferred_replica"`
 }
 
+func (s *Status) add(severity finding.Severity, fix, what string) {
+	s.Findings = append(s.Findings, finding.Finding{Severity: severity, Source: finding.Cluster, What: what, Fix: fix})
+}
+
 func (s *Status) problem(fix, format string, args ...any) {
-	s.Problems = append(s.Problems, Finding{What: fmt.Sprintf(format, args...), Fix: fix})
+	s.add(finding.Problem, fix, fmt.Sprintf(format, args...))
 }
 
 func (s *Status) note(fix, format string, args ...any) {
-	s.Notes = append(s.Notes, Finding{What: fmt.Sprintf(format, args...), Fix: fix})
+	s.add(finding.Note, fix, fmt.Sprintf(format, args...))
 }
 
 func (s *Status) judgeNodes(v *Cluster) {
@@ -57,15 +63,8 @@ func (s *Status) judgeNodes(v *Cluster) {
 				"node %d (%s) is down; it holds %s", n.ID, cmp.Or(n.Address, "of unknown address"), units.Plural(int64(n.Replicas), "replica"))
 			continue
 		}
-		if n.Problem != "" {
-			s.problem("look at its log and its process", "node %d (%s): %s", n.ID, n.Address, n.Problem)
-		}
 		if n.slow {
 			s.problem("give it more CPU or fewer partitions, or check its network", "node %d (%s) answers the other nodes a second late or more", n.ID, n.Address)
-		}
-		if text := n.fullText(); text != "" {
-			s.problem("delete topics, shorten retention, or move replicas to other nodes: fanfold cluster rebalance",
-				"node %d (%s): %s, %s are free", n.ID, n.Address, text, units.FormatBytes(*n.Free))
 		}
 	}
 }
@@ -185,7 +184,7 @@ func CheckCluster(ctx context.Context, c *Client) (*Status, error) {
 func diagnose(v *Cluster) *Status {
 	offline, under, few := v.unhealthy()
 	s := &Status{
-		ClusterID: v.clusterID, Problems: []Finding{}, Notes: []Finding{}, Nodes: v.nodes, Topics: len(v.topics),
+		ClusterID: v.clusterID, Findings: []finding.Finding{}, Nodes: v.nodes, Topics: len(v.topics),
 		Offline: append([]UnhealthyPartition{}, offline...), UnderReplicated: append([]UnhealthyPartition{}, under...),
 		TooFewInSync: append([]UnhealthyPartition{}, few...),
 	}
@@ -207,15 +206,15 @@ func diagnose(v *Cluster) *Status {
 	s.Moving.measure(v)
 	s.CatchingUp = catchingUp(v, under)
 	s.judgeNodes(v)
+	s.Findings = append(s.Findings, v.findings()...)
 	s.judgeLinks(v)
 	s.judgeMetadata(v)
 	s.judgePartitions(v)
-	s.judgeTiering(v)
+	s.noteTiering(v)
 	s.judgeUpgrade(v)
 	s.takeNotes(v)
-	s.Risks = risksOf(v.safety())
-	s.Well = len(s.Problems) == 0
-	s.Safe = s.Well && len(s.Risks) == 0
+	s.noteOlderNodes(v)
+	s.summarize(risksOf(v.safety()))
 	return s
 }
 

@@ -75,16 +75,11 @@ func (p *DescribedPartition) tierNotes() (lines []string) {
 	return append(lines, fmt.Sprintf("partition %d: local from offset %d on; %s", p.Partition, p.Tiered.LocalStart, tierText(p.Tiered)))
 }
 
-func (s *Status) judgeTiering(v *Cluster) {
+func (s *Status) noteTiering(v *Cluster) {
 	var sum tierwire.Status
 	for _, n := range v.nodes {
-		if n.Tiered == nil {
-			continue
-		}
-		sum.Add(n.Tiered)
-		if n.Tiered.Problem != "" {
-			s.problem("check the store, its keys and remote.storage.url; meanwhile the disks fill, and readers of old records wait",
-				"node %d: tiered storage fails: %s", n.ID, n.Tiered.Problem)
+		if n.Tiered != nil {
+			sum.Add(n.Tiered)
 		}
 	}
 	if sum.StoredBytes+sum.BacklogBytes+sum.UnfinishedBytes > 0 {

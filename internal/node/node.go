@@ -21,6 +21,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -97,6 +98,7 @@ type Node struct {
 	stats      *nodeStats
 	cleaner    *cleaner
 	tiering    *tier.Service
+	findings   *finding.Registry
 
 	mesh        *peer.Mesh          // nil: this node is a cluster of its own
 	router      *replication.Router // nil like mesh
@@ -166,11 +168,13 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 	n.running, n.stop = context.WithCancel(context.Background())
 	n.ids.node, n.scratchFS = n, opts.FS
 	n.cacheFiles()
+	n.findings = finding.NewRegistry(opts.NodeID)
 	n.stats = newNodeStats(opts.Registerer, n)
 	n.cleaner = newCleaner(n, opts.Registerer)
 	if err := n.open(ctx); err != nil {
 		return nil, errors.Join(n.withoutSpace(err), n.Close())
 	}
+	n.addFindingSources()
 	return n, nil
 }
 
@@ -572,6 +576,7 @@ func (n *Node) Close() error {
 	defer n.expel(nil)
 	n.done.Wait()
 	n.forPeers.Wait()
+	n.findings.Wait()
 	if n.tiering != nil {
 		n.tiering.Close()
 	}

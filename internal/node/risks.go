@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/replication"
 )
@@ -20,18 +21,21 @@ var (
 		"Time that the slowest follower needs to catch up, of the partitions led by this node; +Inf if it does not gain.", nil, nil)
 )
 
-// riskCollector shows what one failure would stop, as far as this node knows.
+// riskCollector shows the findings and what one failure would stop, as far as this node knows.
 type riskCollector struct{ node *Node }
 
 func (riskCollector) Describe(ch chan<- *prometheus.Desc) {
+	ch <- findingsDesc
 	ch <- risksDesc
 	ch <- catchUpDesc
 }
 
 func (c riskCollector) Collect(ch chan<- prometheus.Metric) {
+	found := c.node.findings.Check()
+	c.node.collectFindings(ch, found)
 	behind, seconds := c.node.followersBehind()
 	counts := map[risk.Kind]int{}
-	for _, r := range c.node.safety(behind).Risks() {
+	for _, r := range c.node.safety(behind, found).Risks() {
 		counts[r.Kind] = max(len(r.Groups), 1) // some risks have no group in particular
 	}
 	for _, kind := range risk.Kinds {
@@ -67,13 +71,17 @@ func (n *Node) followersBehind() (behind map[replication.GroupID][]int32, second
 }
 
 // safety returns the cluster in the form that package risk needs. Of partitions that other nodes
-// lead, this node only knows which replicas are in sync. Of the disks it only knows its own.
-func (n *Node) safety(behind map[replication.GroupID][]int32) *risk.Cluster {
+// lead, this node only knows which replicas are in sync. Of the disks and findings it only knows its own.
+func (n *Node) safety(behind map[replication.GroupID][]int32, found []finding.Finding) *risk.Cluster {
 	image := n.machine.Image()
 	c := &risk.Cluster{}
 	metadata := risk.Group{Topic: risk.MetadataTopic}
 	for _, member := range image.Nodes() {
-		c.Nodes = append(c.Nodes, risk.Node{ID: member.ID, Rack: member.Rack, Down: !n.Alive(member.ID)})
+		state := risk.Node{ID: member.ID, Rack: member.Rack, Down: !n.Alive(member.ID)}
+		if member.ID == n.opts.NodeID && finding.HasProblem(found) {
+			state.Health = risk.Impaired
+		}
+		c.Nodes = append(c.Nodes, state)
 		if n.Slack(member.ID) >= risk.SlowFrom {
 			metadata.Unfit = append(metadata.Unfit, member.ID)
 		}

@@ -21,10 +21,21 @@ type Cluster struct {
 
 // Node is a member of the cluster.
 type Node struct {
-	ID   int32
-	Rack string // empty: it fails alone
-	Down bool
+	ID     int32
+	Rack   string // empty: it fails alone
+	Down   bool
+	Health Health
 }
+
+// Health grades the problems of a running node. A greater value is worse.
+type Health int
+
+// The grades.
+const (
+	Healthy  Health = iota
+	Impaired        // it has a problem, but may still store records
+	Failed          // its disk has failed, or it does not respond
+)
 
 // Link is two nodes that reach each other only through others.
 type Link struct {
@@ -162,7 +173,7 @@ func (j *judge) stopped(g *Group) bool { return count(g.Voters, j.up) < j.majori
 
 // without says what a group suffers. A move may go on at any moment, so each of its steps counts.
 func (j *judge) without(g *Group, gone []int32) Stop {
-	ready := j.ready(g)
+	ready := j.reliable(g, gone)
 	s := j.asVoters(g, g.Voters, ready, min(g.MinInSync, len(g.Voters), len(g.settled())), gone)
 	if g.Target == nil {
 		return s
@@ -173,6 +184,22 @@ func (j *judge) without(g *Group, gone []int32) Stop {
 		s.Early = s.Early || step.Early
 	}
 	return s
+}
+
+// reliable returns the ready replicas, without those on nodes that are less healthy than a node that goes. Nodes
+// with equally bad problems do not hold each other up, because restarting them in turn may be the remedy.
+func (j *judge) reliable(g *Group, gone []int32) []int32 {
+	tolerated := Failed
+	for _, id := range g.members() {
+		if slices.Contains(gone, id) && j.up(id) {
+			tolerated = min(tolerated, j.nodes[id].Health)
+		}
+	}
+	// The metadata has reserved disk space and uses no object store. For strained groups, see ready.
+	if g.IsMetadata() || j.strained(g) {
+		tolerated = max(tolerated, Impaired)
+	}
+	return slices.DeleteFunc(slices.Clone(j.ready(g)), func(id int32) bool { return j.nodes[id].Health > tolerated })
 }
 
 // ready leaves out the unfit replicas, which look well until writes depend on them. But if a majority

@@ -200,3 +200,28 @@ func TestProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicasOnUnhealthyNodesAreUnavailable(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		health [3]Health
+		needed string
+	}{
+		{"a failed disk", [3]Health{Healthy, Healthy, Failed}, "12"},
+		{"another problem", [3]Health{Healthy, Impaired, Healthy}, "13"},
+		{"two failed nodes may restart", [3]Health{Healthy, Failed, Failed}, "1"},
+		{"a shared problem", [3]Health{Impaired, Impaired, Impaired}, ""},
+		{"a shared problem hides no failed disk", [3]Health{Impaired, Impaired, Failed}, "12"},
+	} {
+		cluster := Cluster{Nodes: nodesIn("..."), Groups: []Group{{Voters: ids("123"), Ready: ids("123")}}}
+		for i, health := range c.health {
+			cluster.Nodes[i].Health = health
+		}
+		for _, id := range ids("123") {
+			needed := slices.ContainsFunc(cluster.Without(id).Stops, func(s Stop) bool { return s.Early })
+			if needed != slices.Contains(ids(c.needed), id) {
+				t.Errorf("%s: node %d is needed: %t", c.name, id, needed)
+			}
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
@@ -154,6 +155,7 @@ func (s *Server) serve(cfg *Config) {
 	}
 	s.Exchanges = amqp.New(s.Queues, cfg.Node.Version, s.log)
 	s.run(s.pusher.Run)
+	s.Node.Findings().Add(finding.Source{Name: finding.Push, Shared: true, Check: s.pusher.Findings})
 	s.serveGateways(cfg)
 	if cfg.Console.Enabled && (s.Web != nil || s.PeerAddr != nil) { // the console of another node shows them too
 		s.Broker.Queues(queue.Internal{}).Adviser.KeepHour()

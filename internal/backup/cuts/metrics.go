@@ -1,9 +1,6 @@
 package cuts
 
 import (
-	"strconv"
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -28,9 +25,8 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		return
 	}
 	image, age, held := c.s.node.Image(), -1.0, 0.0
-	last, _ := image.Definition(lastKey)
-	if millis, err := strconv.ParseInt(last.Value, 10, 64); err == nil {
-		age = max(0, time.Since(time.UnixMilli(millis)).Seconds())
+	if last, exists := c.s.backupAge(); exists {
+		age = last.Seconds()
 	}
 	if image.Hold() != cluster.NoHold {
 		held = 1

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -72,6 +73,30 @@ func (p *Pusher) answer(q queuewire.PushQuestion) queuewire.PushStatus {
 		s.Problem = "the quota of the push's owner is used up, so the jobs wait and use up no deliveries; raise it with: fanfold quota set"
 	}
 	return s
+}
+
+// Findings reports the queues whose jobs this node should post, but cannot.
+func (p *Pusher) Findings() (found []finding.Finding) {
+	for _, value := range p.working.Range {
+		e := value.(*endpoint)
+		problem := e.status().Problem
+		if err := p.queues.Stopped(p.queues.Definitions(), queueapi.PushKey(e.Queue)); err != nil {
+			problem = err.Error()
+		} else if problem == "" && e.lacksMemory.Load() {
+			problem = waitsForMemory
+		}
+		if problem == "" {
+			continue
+		}
+		summary := fmt.Sprintf("%s cannot push its jobs", e.Queue)
+		found = append(found, finding.Finding{
+			Severity: finding.Warning, Topic: e.Queue.Topic, Group: e.Queue.Group,
+			What:     summary + ": " + problem,
+			Redacted: summary, // a network error may contain the endpoint's host
+			Fix:      "see the details: fanfold queue describe " + e.Queue.Args(),
+		})
+	}
+	return found
 }
 
 func (p *Pusher) down() (n float64) {

@@ -1,8 +1,10 @@
 package adviser
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -72,6 +75,21 @@ func (a *Adviser) stalled() (stalled []advice.Advice) {
 		}
 	}
 	return stalled
+}
+
+// Findings reports the stalled queues of the groups that this node coordinates.
+func (a *Adviser) Findings() (found []finding.Finding) {
+	for _, g := range a.stalled() {
+		for _, s := range g.Stalls {
+			q := queuewire.Queue{Topic: s.Topic, Group: g.Group}
+			found = append(found, finding.Finding{
+				Severity: finding.Warning, Topic: q.Topic, Group: q.Group,
+				What: fmt.Sprintf("%s is stalled: %s", q, &s),
+				Fix:  cmp.Or(s.Remedy, "see the details: fanfold queue describe "+q.Args()),
+			})
+		}
+	}
+	return found
 }
 
 // Stalls returns the stalled queues that the coordinators of some groups know of. That may include queues

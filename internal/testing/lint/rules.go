@@ -32,10 +32,10 @@ var layers = [][]string{
 	{"internal/backup/backupwire", "internal/node"},
 	{"internal/featurelevel", "internal/files/declared", "internal/tier"},
 	{"cluster", "coordinator", "partition", "replication"},
-	{"log", "internal/auth", "internal/machine", "internal/mirror/mirrorwire", "internal/telemetry", "internal/tier/manifest", "internal/tier/tierwire"},
+	{"log", "internal/auth", "internal/finding/findingwire", "internal/machine", "internal/mirror/mirrorwire", "internal/telemetry", "internal/tier/manifest", "internal/tier/tierwire"},
 	{"internal/gateway/amqp/message"}, // a format of records, which a redrive has to know
 	{"protocol", "internal/gateway/amqp/frame", "internal/files", "internal/objectstore", "internal/queue/queuewire"},
-	{"internal/queue/setting"},
+	{"internal/finding", "internal/queue/setting"},
 	{"internal/groupcall", "internal/silence", "internal/stack", "internal/stall", "internal/text", "internal/vfs", "internal/wire"},
 	{"internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/onlooker", "internal/risk", "internal/sorted", "internal/tree", "internal/version", "internal/wait"},
 	{"internal/stress"},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
@@ -34,6 +35,18 @@ func (s *Status) Add(p *Status) {
 	s.UnfinishedBytes += p.UnfinishedBytes
 	s.OpenTransaction = s.OpenTransaction || p.OpenTransaction
 	s.BacklogMillis, s.Problem = max(s.BacklogMillis, p.BacklogMillis), cmp.Or(s.Problem, p.Problem)
+}
+
+// Findings returns the problem in a node's status, if it has one. s may be nil.
+func (s *Status) Findings() []finding.Finding {
+	if s == nil || s.Problem == "" {
+		return nil
+	}
+	return []finding.Finding{{
+		Severity: finding.Problem, Source: finding.Tiered,
+		What: "tiered storage fails: " + s.Problem,
+		Fix:  "check the store, its keys and remote.storage.url; meanwhile the disks fill, and readers of old records wait",
+	}}
 }
 
 // Set adds the status to a response, unless it is nil.

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/hour"
@@ -59,6 +62,7 @@ type problem struct {
 	trouble
 	Kind, Name string // of the queue or group; empty for the cluster
 	URL        string
+	Subject    string // tells apart the element ids of findings that have the same remedy
 }
 
 // maxProblems is how many lines the overview has.
@@ -67,7 +71,8 @@ const maxProblems = 8
 type healthView struct {
 	Problems []problem
 	More     int
-	Errors   []string // what could not be checked
+	Risks    []finding.Finding // what the loss of a node or rack would stop
+	Errors   []string          // what could not be checked
 	Cluster  *admin.Status
 	Queues   int
 	Empty    bool // there are no topics
@@ -75,16 +80,11 @@ type healthView struct {
 
 func (r *request) health() error {
 	var view healthView
-	var clusterErr error
+	var found []finding.Finding
 	var checking sync.WaitGroup
-	if r.may(queue.OpDescribeCluster, "", "") {
-		checking.Go(func() { view.Cluster, clusterErr = admin.CheckCluster(r.ctx, r.admin) })
-	}
+	checking.Go(func() { found = r.gatherFindings(&view) })
 	queues, active, queuesErr := r.summarizeQueues()
 	checking.Wait()
-	if clusterErr != nil {
-		view.Errors = append(view.Errors, "The nodes cannot be checked. "+errorText(clusterErr))
-	}
 	if len(active.silent) > 0 {
 		view.Errors = append(view.Errors, "It is not known whether the groups on "+admin.NodesText(active.silent)+" are stuck or fall behind. A node does not tell that if it is down.")
 	}
@@ -93,42 +93,84 @@ func (r *request) health() error {
 	} else if view.Queues = len(queues); view.Queues == 0 {
 		view.Empty = view.Cluster != nil && view.Cluster.UserTopics == 0 // the status also has those that ACLs hide
 	}
-	view.Problems = slices.Concat(r.clusterProblems(view.Cluster), r.queueProblems(queues), r.groupProblems(active.advice))
+	r.showFindings(&view, found)
+	view.Problems = slices.Concat(view.Problems, r.queueProblems(queues, found), r.groupProblems(active.advice))
 	slices.SortStableFunc(view.Problems, func(x, y problem) int { return jobs.CompareFindings(x.Finding, y.Finding) })
 	view.More = max(0, len(view.Problems)-maxProblems)
 	view.Problems = view.Problems[:len(view.Problems)-view.More]
 	return r.part("health", view)
 }
 
-func clusterProblem(f admin.Finding, grave bool) problem {
-	return problem{trouble: trouble{Finding: jobs.Finding{Kind: "cluster", What: f.What, Grave: grave}, Fix: f.Fix}}
+// gatherFindings returns the findings that the user may see. It adds the cluster's status and any errors to the view.
+func (r *request) gatherFindings(view *healthView) []finding.Finding {
+	if r.may(queue.OpDescribeCluster, "", "") {
+		status, err := admin.CheckCluster(r.ctx, r.admin)
+		if err == nil {
+			view.Cluster = status
+			return status.Findings
+		}
+		view.Errors = append(view.Errors, "The nodes cannot be checked. "+errorText(err))
+	}
+	found, err := admin.ListFindings(r.ctx, r.admin)
+	if err != nil {
+		view.Errors = append(view.Errors, "The findings cannot be listed. "+errorText(err))
+	}
+	return found
 }
 
-func (r *request) clusterProblems(s *admin.Status) (problems []problem) {
-	if s == nil {
-		return nil
+// queueKinds has the badges that the list of queues uses for the same findings, by source.
+var queueKinds = map[string]jobs.Kind{finding.Stall: jobs.Stalled, finding.Push: jobs.NotPushed}
+
+// showFindings adds a line to the view for each finding.
+func (r *request) showFindings(view *healthView, found []finding.Finding) {
+	for _, f := range found {
+		if f.Severity == finding.Risk && f.Source == finding.Cluster {
+			view.Risks = append(view.Risks, f)
+		} else {
+			view.Problems = append(view.Problems, r.findingLine(f))
+		}
 	}
-	for _, f := range s.Problems {
-		problems = append(problems, clusterProblem(f, true))
+	if s := view.Cluster; s != nil && len(s.Offline)+len(s.UnderReplicated) > 0 {
+		last := &view.Problems[len(s.Problems)-1] // problems come first, and end with those of partitions
+		last.Name = "Topics with such partitions"
+		last.URL = r.url("/topics", "sort", "state")
 	}
-	if len(s.Offline)+len(s.UnderReplicated) > 0 && len(problems) > 0 {
-		last := &problems[len(problems)-1] // those of partitions come last
-		last.Name, last.URL = "Topics with such partitions", r.url("/topics", "sort", "state")
-	}
-	for _, f := range s.Notes {
-		problems = append(problems, clusterProblem(f, false))
-	}
-	return problems
 }
 
-func (r *request) queueProblems(queues []jobs.QueueSummary) (problems []problem) {
+func (r *request) findingLine(f finding.Finding) (line problem) {
+	badge, ofQueue := queueKinds[f.Source]
+	if !ofQueue {
+		badge = jobs.Kind(strings.ReplaceAll(f.Source, "_", " "))
+	}
+	line.Finding = jobs.Finding{Kind: badge, What: f.What, Grave: f.Severity != finding.Note}
+	line.Fix = f.Fix
+	line.Subject = f.Topic + "/" + f.Group
+	if f.Node != nil {
+		line.Subject = strconv.Itoa(int(*f.Node))
+	}
+	if ofQueue && f.Topic != "" {
+		q := r.queueLink(admin.Queue{Topic: f.Topic, Group: f.Group})
+		line.Name = q.Title()
+		line.URL = q.JobsURL("")
+	}
+	return line
+}
+
+// queueProblems returns what counting the queues' jobs has shown, such as dead jobs, unless a node has reported it.
+func (r *request) queueProblems(queues []jobs.QueueSummary, reported []finding.Finding) (problems []problem) {
 	queues = slices.DeleteFunc(slices.Clone(queues), func(s jobs.QueueSummary) bool { return len(s.Troubles) == 0 })
 	slices.SortStableFunc(queues, func(x, y jobs.QueueSummary) int { return compareKnown(y.Ready, x.Ready) })
 	for _, s := range queues {
 		q := r.queueLink(admin.Queue{Topic: s.Topic, Group: s.Group})
 		for _, f := range s.Troubles {
+			same := func(other finding.Finding) bool {
+				return other.Topic == s.Topic && other.Group == s.Group && queueKinds[other.Source] == f.Kind
+			}
+			if slices.ContainsFunc(reported, same) {
+				continue
+			}
 			t := listedTrouble(s, f)
-			problems = append(problems, problem{t, "Queue", q.Title(), q.JobsURL(t.State)})
+			problems = append(problems, problem{trouble: t, Kind: "Queue", Name: q.Title(), URL: q.JobsURL(t.State)})
 		}
 	}
 	return problems
@@ -139,7 +181,7 @@ func (r *request) groupProblems(active map[string]*advice.Advice) (problems []pr
 		return cmp.Or(cmp.Compare(y.Waiting, x.Waiting), cmp.Compare(x.Group, y.Group))
 	}) {
 		if t := groupTrouble(a); t != nil && a.Type != admin.TypeShare {
-			problems = append(problems, problem{*t, "Group", a.Group, r.url("/group", "name", a.Group)})
+			problems = append(problems, problem{trouble: *t, Kind: "Group", Name: a.Group, URL: r.url("/group", "name", a.Group)})
 		}
 	}
 	return problems

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/budget"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -113,6 +114,14 @@ func (l *loop) wantStall(cause string) {
 		if l.get(node, "/v1/queues", &list); list.Queues[0].Stall != nil || list.Queues[1].Stall == nil { // the first has the dead letters
 			l.t.Errorf("node %d lists %+v", node, list)
 		}
+	}
+	var found []finding.Finding
+	for node := range int32(l.nodes) {
+		found = append(found, l.Node(node+1).Local().Findings().Check()...)
+	}
+	found = slices.DeleteFunc(found, func(f finding.Finding) bool { return f.Source != finding.Stall || f.Topic != queue })
+	if len(found) != 1 || found[0].Severity != finding.Warning || !strings.Contains(found[0].What, cause) {
+		l.t.Errorf("the findings are %+v", found)
 	}
 	if a := l.advice(); a.State != advice.Stalled || a.Needed > max(1, a.Consumers) {
 		l.t.Errorf("the advice is %+v", a)

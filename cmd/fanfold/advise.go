@@ -25,6 +25,7 @@ that they work out how many consumers are needed: few enough to have no idle one
 and enough to be done with what waits within 5 minutes.
 
 The state is the first of these that is the case:
+  mirrored  the group still reads at the source of a mirror
   nobody    records wait, and there is no consumer
   stuck     there are consumers, and none finishes anything
   stalled   records are ready and consumers are idle, but few are delivered

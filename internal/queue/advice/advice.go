@@ -58,6 +58,7 @@ type State string
 
 // The states. If several apply, the first in this list is reported.
 const (
+	Mirrored State = "mirrored" // the group still reads at the source of a mirror
 	Unknown  State = "unknown"  // a node did not report its numbers
 	Paused   State = "paused"   // somebody has paused the queue
 	Nobody   State = "nobody"   // records wait, and there is no consumer
@@ -72,7 +73,7 @@ const (
 )
 
 // States are all states.
-var States = []State{Unknown, Paused, Nobody, Stuck, Stalled, Poison, Growing, Old, Idle, Watching, OK}
+var States = []State{Mirrored, Unknown, Paused, Nobody, Stuck, Stalled, Poison, Growing, Old, Idle, Watching, OK}
 
 // Sample has a group's counts at one moment, and its events since the previous sample.
 type Sample struct {
@@ -110,6 +111,8 @@ type Sample struct {
 
 	Limits Limits
 	Paused bool
+	// AtSource explains that the group still reads at the source of a mirror. It is empty for other groups.
+	AtSource string
 	// DeadLetters says that the records are jobs that have failed in another queue. They need no consumer.
 	DeadLetters bool
 	Drain       time.Duration // the target time to clear a backlog; 0: DefaultDrain

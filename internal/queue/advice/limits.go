@@ -58,6 +58,9 @@ func (t *Tracker) limitWorkers(a *Advice, s *Sample) {
 // limitUnwanted asks for no consumers for records that nobody is meant to work on.
 func limitUnwanted(a *Advice, s *Sample) {
 	switch {
+	case s.AtSource != "": // only a person can decide to move consumers between the clusters
+		a.Needed = a.Consumers
+		a.Limit = ""
 	case s.Paused && s.Locked+s.prefetched > 0: // it is not known which consumers could be stopped
 		a.Needed = s.Consumers
 		a.Limit = ""

@@ -21,7 +21,8 @@ type Reading struct {
 	Queues  []QueueReading // of a share group
 	Limits  Limits
 	Paused  bool
-	// DeadLetters is as in Sample.
+	// AtSource and DeadLetters are as in Sample.
+	AtSource    string
 	DeadLetters bool
 	Drain       time.Duration // the target time to clear a backlog; 0: DefaultDrain
 	Missing     string        // the data that could not be collected; empty: none is missing
@@ -101,7 +102,7 @@ type progress struct {
 func (m *Meter) Read(r *Reading) Sample {
 	s := Sample{
 		At: r.At, Consumers: r.Consumers, Limits: r.Limits, Paused: r.Paused, DeadLetters: r.DeadLetters,
-		Drain: r.Drain, Missing: r.Missing, Uncounted: r.Uncounted,
+		Drain: r.Drain, Missing: r.Missing, Uncounted: r.Uncounted, AtSource: r.AtSource,
 	}
 	m.countWorkers(r, &s)
 	if r.Missing != "" {

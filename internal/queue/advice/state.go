@@ -43,6 +43,8 @@ func (t *Tracker) judge(a *Advice, s *Sample) {
 	switch {
 	case state == Stalled, t.now.state == Stalled: // a stall has a delay of its own
 		t.now = t.next
+	case state == Mirrored, t.now.state == Mirrored: // it is a recorded fact, and not a measurement
+		t.now = t.next
 	case state == t.now.state, t.now.state == "", t.now.state == Watching, state == OK, state == Idle, s.At.Sub(t.next.since) >= stateAfter:
 		t.now = t.next
 	}
@@ -55,6 +57,8 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	minutes := t.history.last(failureMinutes * slotsOfMinute)
 	still := t.stoodStill(s)
 	switch {
+	case s.AtSource != "":
+		return Mirrored, s.AtSource
 	case s.Missing != "" && (s.Uncounted || s.At.Sub(t.began) >= stateAfter):
 		return Unknown, s.Missing
 	case s.Paused && s.Locked+s.prefetched > 0:
@@ -177,6 +181,8 @@ func (t *Tracker) limit(a *Advice, s *Sample) {
 func sentence(a *Advice, now State) string {
 	var lead string
 	switch {
+	case now == Mirrored:
+		lead = "Do not add consumers in this cluster yet"
 	case now == Unknown, now == Watching:
 		return "There is no advice yet: " + strings.TrimSuffix(a.Reason, ".") + "." // Kafka's errors end with a full stop
 	case now == Paused && a.Needed > 0:

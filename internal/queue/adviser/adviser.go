@@ -87,7 +87,8 @@ type Adviser struct {
 	looking lock.Mutex // held during Look
 	// withJobs has the share groups that had unfinished records in the last round. looking guards it.
 	withJobs map[string]bool
-	recorder atomic.Pointer[recorder] // nil: no figures are kept
+	recorder atomic.Pointer[recorder]      // nil: no figures are kept
+	readers  atomic.Pointer[sourceReaders] // a cache for readersAtSource
 
 	mu struct {
 		sync.Mutex
@@ -142,6 +143,7 @@ func (a *Adviser) Look() {
 	if len(uses) == 0 && a.forget(nil) {
 		return
 	}
+	r.source = a.readersAtSource(r.image)
 	r.addOthers(uses)
 	r.leaveOutPaused(uses)
 	r.findEnds(uses)
@@ -237,6 +239,7 @@ type adviceRound struct {
 	*Adviser
 	ctx     context.Context
 	image   *cluster.Image
+	source  *sourceReaders
 	now     time.Time
 	each    bool // ages are known
 	ends    map[node.Position]node.Backlog
@@ -266,8 +269,9 @@ func (r *adviceRound) leaveOutPaused(uses []group.Usage) {
 	}
 }
 
+// isPaused reports whether a queue is meant to deliver nothing. A queue on a mirror is paused until the promotion.
 func (r *adviceRound) isPaused(group, topic string) bool {
-	return setting.Of(setting.Paused).On(catalog.Configs(r.image, queuewire.Queue{Topic: topic, Group: group}))
+	return r.image.IsMirror(topic) || setting.Of(setting.Paused).On(catalog.Configs(r.image, queuewire.Queue{Topic: topic, Group: group}))
 }
 
 // findEnds finds the ends of all partitions, and how old the oldest uncommitted records are.
@@ -299,7 +303,7 @@ func wholeTopics(image *cluster.Image, u *group.Usage) []group.OffsetInfo {
 
 // advise takes a reading of a group.
 func (r *adviceRound) advise(u *group.Usage) {
-	reading := advice.Reading{At: r.now, Consumers: u.Members}
+	reading := advice.Reading{At: r.now, Consumers: u.Members, AtSource: r.source.reason(u)}
 	topics := []string{}
 	for _, o := range u.Offsets {
 		p, ok := coordinators.PositionOf(r.image.Topic(o.Topic), o, r.each)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/host"
@@ -28,7 +29,7 @@ func noCoordinator(why string) error { return protocol.Errorf(kerr.CoordinatorNo
 func (a *Adviser) Advice(ctx context.Context, id string) ([]byte, error) {
 	t := a.node.Image().Topic(coordinators.OffsetsTopic)
 	if t == nil {
-		return nil, noSuchGroup(id)
+		return a.firstAdvice(ctx, id)
 	}
 	number := shard.PartitionOf(id, len(t.Partitions))
 	if a.groups.Leads(number) {
@@ -57,33 +58,36 @@ func (a *Adviser) adviceHere(ctx context.Context, id string) ([]byte, error) {
 	}
 	a.mu.Unlock()
 	if now.State == "" {
-		var found bool
-		if now, found = a.firstAdvice(ctx, id); !found {
-			return nil, noSuchGroup(id)
-		}
+		return a.firstAdvice(ctx, id)
 	}
 	return json.Marshal(now)
 }
 
-// firstAdvice is the advice for a group that was not looked at yet.
-func (a *Adviser) firstAdvice(ctx context.Context, id string) (now advice.Advice, found bool) {
-	reading, kind := advice.Reading{At: time.Now()}, ""
+// firstAdvice is the advice for a group that was not looked at yet. A group that exists only at the source of a mirror
+// gets advice too, because KEDA starts a consumer for a group that is not found.
+func (a *Adviser) firstAdvice(ctx context.Context, id string) ([]byte, error) {
+	source := a.readersAtSource(a.node.Image())
+	info := group.GroupInfo{ID: id, Kind: source.kind(id)}
 	for _, one := range a.groups.Shards.All() {
 		one.View(func(m *coordinators.GroupMachine) {
 			for g := range m.Groups {
 				if g.ID == id {
-					reading.Consumers, kind, found = g.Members, g.Kind, true
+					info = g
 				}
 			}
 		})
 	}
-	if kind == kindShare {
+	if info.Kind == "" {
+		return nil, noSuchGroup(id)
+	}
+	reading := advice.Reading{At: time.Now(), Consumers: info.Members, AtSource: source.reason(&group.Usage{GroupInfo: info})}
+	if info.Kind == kindShare {
 		a.addFirstWorkers(ctx, &reading, id)
 	}
 	var g advised
-	now = g.tracker.Add(g.meter.Read(&reading))
-	now.Group, now.Type, now.Topics = id, kind, []string{}
-	return now, found
+	now := g.tracker.Add(g.meter.Read(&reading))
+	now.Group, now.Type, now.Topics = id, info.Kind, []string{}
+	return json.Marshal(now)
 }
 
 // answerAdvice answers another node that was asked for the advice for a group.

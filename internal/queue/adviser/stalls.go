@@ -25,7 +25,7 @@ const stallsWait = time.Second
 // queueReadings returns the facts for stall detection about the queues of a share group.
 func (r *adviceRound) queueReadings(u *group.Usage) (readings []advice.QueueReading) {
 	for _, t := range u.Begun {
-		if r.image.IsMirror(t.Name) || r.isPaused(u.ID, t.Name) {
+		if r.isPaused(u.ID, t.Name) {
 			continue // it is not meant to deliver
 		}
 		q := sharehub.Queue{Group: u.ID, Topic: t.ID}

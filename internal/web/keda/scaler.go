@@ -141,6 +141,9 @@ func (s *Scaler) advice(ctx context.Context, group string) (*advice.Advice, erro
 // active reports whether a workload should have at least one replica. While that is not known, the
 // current replicas are kept.
 func active(a *advice.Advice) bool {
+	if a.State == advice.Mirrored { // the waiting records are being processed at the source
+		return a.Consumers > 0
+	}
 	jobs := a.Waiting + a.InFlight + a.Limited
 	if a.State == advice.Unknown || a.State == advice.Watching {
 		return a.Consumers > 0 || jobs > 0

@@ -105,6 +105,9 @@ func TestScaler(t *testing.T) {
 	if _, status, _ := call(t, s, "IsActive", workers); status != "14" {
 		t.Errorf("a group of which nothing is known: status %s", status)
 	}
+	if active(&advice.Advice{State: advice.Mirrored, Waiting: 5, Arriving: 1}) || !active(&advice.Advice{State: advice.Mirrored, Consumers: 1}) {
+		t.Error("KEDA would start or stop the consumers of a group that reads at a mirror's source")
+	}
 	if !active(&advice.Advice{State: advice.Paused, InFlight: 1}) {
 		t.Error("the workers of a paused queue are stopped in the middle of their jobs")
 	}

@@ -195,6 +195,7 @@ func (a *app) writeMadeQueue(m *admin.MadeQueue, asJSON bool) error {
 		fmt.Fprintln(&out)
 	}
 	out.WriteString(removalLines(m.Removes, m.DryRun))
+	out.WriteString(earlyLine(m.RunsEarly, m.DryRun))
 	for _, note := range m.Notes {
 		fmt.Fprintf(&out, "note: %s\n", note)
 	}

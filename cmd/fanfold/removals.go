@@ -20,3 +20,14 @@ func removalLines(r *queuewire.Removals, dryRun bool) string {
 	}
 	return verb + r.Total() + ":\n  " + strings.Join(r.Parts(), "\n  ") + "\n"
 }
+
+// earlyLine says how many delayed jobs a change lets run early. It is empty for none.
+func earlyLine(r *queuewire.Removals, dryRun bool) string {
+	switch {
+	case r == nil:
+		return ""
+	case dryRun:
+		return r.String() + " would run early, because delays would be off\n"
+	}
+	return r.String() + " will run early, because delays are off\n"
+}

@@ -21,7 +21,7 @@ type MadeQueue struct {
 	Notes     []string       `json:"notes"`          // where it differs from what was asked for
 	DryRun    bool           `json:"dry_run,omitempty"`
 
-	Removes *queuewire.Removals `json:"removes,omitempty"`
+	queuewire.Effect
 
 	PushSecret string `json:"push_secret,omitempty"` // if it was just made
 	WasDeleted bool   `json:"was_deleted,omitempty"` // a deleted queue is made again, and its finished jobs run again
@@ -32,7 +32,7 @@ func MadeQueueOf(spec queuewire.Spec, made *queuewire.Made) *MadeQueue {
 	m := &MadeQueue{
 		Topic: spec.Topic, Group: spec.Group, DeadTopic: made.DeadTopic, Existed: made.Existed, Jobs: made.Jobs, DryRun: spec.DryRun,
 		Created: []CreatedTopic{}, Changes: []TopicChanged{}, Notes: append([]string{}, made.Notes...), PushSecret: made.PushSecret,
-		Removes: made.Removes, WasDeleted: made.WasDeleted,
+		Effect: made.Effect, WasDeleted: made.WasDeleted,
 	}
 	for _, t := range made.Created {
 		created := CreatedTopic{Name: t.Name, Result: "would be created", Partitions: t.Partitions, Replicas: int16(t.Replicas)}

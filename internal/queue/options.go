@@ -207,6 +207,8 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 func (s *Service) Rules(k share.Key) share.Config {
 	c := s.configOf(k)
 	rules := rulesOf(&c, holdsExpiry(s.node.Image(), queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}))
+	// A queue that has just been deleted has the default configs. Its waiting workers must not get the delayed jobs.
+	rules.EndDelays = !c.Delays && s.node.Image().Queue(cluster.QueueKey{Topic: s.topicName(k.Topic), Group: k.Group}) != nil
 	rules.BehindAfter = s.behindAfter(k)
 	rules.RecordsAttempts = s.RecordsAttempts()
 	return rules

@@ -17,8 +17,8 @@ type DeadEnds struct {
 	Topics        []string                   // of the queues for which only After is true
 }
 
-// WouldRemove counts the jobs and records that would go if the metadata changed (package removal).
-func (s *Service) WouldRemove(ctx context.Context, before, after *cluster.Image, ends DeadEnds) []queuewire.Removal {
+// EffectOf counts the jobs and records that would go, or run early, if the metadata changed (package removal).
+func (s *Service) EffectOf(ctx context.Context, before, after *cluster.Image, ends DeadEnds) removal.Effect {
 	return s.removals().Count(ctx, s.settingsIn(before, ends.Before), s.settingsIn(after, ends.After), ends.Topics)
 }
 

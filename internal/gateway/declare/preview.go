@@ -57,7 +57,11 @@ func (s *Service) previewFrom(ctx context.Context, c queueapi.Caller, base queue
 	if err := f.countWaiting(ctx, before); err != nil {
 		return harm, err
 	}
-	harm = apply.Harm{Removes: s.Queues.WouldRemove(ctx, c, before, f.defs), Lasting: f.lasting, SameQueues: f.defs.SameQueues(before)}
+	effect := s.Queues.EffectOf(ctx, c, before, f.defs)
+	if effect.RunsEarly != nil { // as text, because released command lines refuse a response with a new field
+		f.lasting = append(f.lasting, "it turns delays off, so "+effect.RunsEarly.String()+" will run early")
+	}
+	harm = apply.Harm{Removes: effect.Removes, Lasting: f.lasting, SameQueues: f.defs.SameQueues(before)}
 	if f.grown != nil && *f.grown != f.defs { // the partitions split the old length limit, until the new one is set
 		if meanwhile := s.Queues.WouldRemove(ctx, c, before, *f.grown); meanwhile != nil && (harm.Removes == nil || meanwhile.Jobs > harm.Removes.Jobs) {
 			harm.Removes = meanwhile

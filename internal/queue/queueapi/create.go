@@ -102,7 +102,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 		if err := m.plan(ctx); err != nil || m.Err != nil {
 			return cmp.Or(m.Err, err)
 		}
-		m.made.Removes = s.WouldRemove(ctx, c, Definitions{m.Before}, Definitions{m.Image})
+		m.made.Effect = s.EffectOf(ctx, c, Definitions{m.Before}, Definitions{m.Image})
 		if d.DryRun {
 			return nil
 		}
@@ -115,6 +115,9 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	if !d.DryRun {
 		if m.made.Removes != nil { // SQS and earlier clients cannot show it
 			inner(s).Log().Warn("a change of a queue's settings removes jobs", "topic", d.Topic, "group", d.Group, "removes", m.made.Removes.String())
+		}
+		if m.made.RunsEarly != nil {
+			inner(s).Log().Warn("turning delays off runs jobs early", "topic", d.Topic, "group", d.Group, "jobs", m.made.RunsEarly.String())
 		}
 		inner(s).AwaitEffects(ctx, m.Plan)
 		m.resumePush(ctx, e)

@@ -102,18 +102,24 @@ type DeadEnds = queue.DeadEnds
 // SetGatewayRemovals has WouldRemove ask a gateway too.
 func (s *Service) SetGatewayRemovals(count GatewayRemovals) { s.gatewayRemovals.Store(&count) }
 
-// WouldRemove counts the jobs and records that would go if the metadata changed, and returns nil for none. Call it only
-// for a caller who may make the change: it learns the sums, and the names of what it may describe.
+// WouldRemove is EffectOf for a change that cannot turn delays off. It returns nil if nothing would go.
 func (s *Service) WouldRemove(ctx context.Context, c Caller, before, after Definitions) *queuewire.Removals {
+	return s.EffectOf(ctx, c, before, after).Removes
+}
+
+// EffectOf counts the jobs and records that would go, or run early, if the metadata changed. Call it only
+// for a caller who may make the change: it learns the sums, and the names of what it may describe.
+func (s *Service) EffectOf(ctx context.Context, c Caller, before, after Definitions) queuewire.Effect {
 	if before == after {
-		return nil
+		return queuewire.Effect{}
 	}
 	var ofGateway []queuewire.Removal
 	var ends DeadEnds
 	if count := s.gatewayRemovals.Load(); count != nil {
 		ofGateway, ends = (*count)(ctx, before, after)
 	}
-	return s.summed(c, append(inner(s).WouldRemove(ctx, before.image, after.image, ends), ofGateway...))
+	effect := inner(s).EffectOf(ctx, before.image, after.image, ends)
+	return queuewire.Effect{Removes: s.summed(c, append(effect.Removed, ofGateway...)), RunsEarly: s.summed(c, effect.Early)}
 }
 
 func (s *Service) summed(c Caller, all []queuewire.Removal) *queuewire.Removals {

@@ -111,7 +111,7 @@ type Made struct {
 	Changes   []ConfigChange `json:"changes,omitempty"`
 	Jobs      *int64         `json:"jobs,omitempty"`  // that a new queue has from the records of its topic
 	Notes     []string       `json:"notes,omitempty"` // where it differs from what was asked for
-	Removes   *Removals      `json:"removes,omitempty"`
+	Effect
 
 	PushSecret string `json:"push_secret,omitempty"` // that was just made; no later answer has it
 

@@ -37,6 +37,13 @@ type Removals struct {
 	Unlisted int64     `json:"unlisted,omitempty"`
 }
 
+// Effect is what a change does to the jobs and records that are already stored.
+type Effect struct {
+	Removes *Removals `json:"removes,omitempty"`
+	// RunsEarly counts the delayed jobs that become ready at once, because delays are turned off.
+	RunsEarly *Removals `json:"runs_early,omitempty"`
+}
+
 // String returns words that can follow "removes".
 func (r Removal) String() string {
 	noun, source := "job", Queue{Topic: r.Topic, Group: r.Group}.String()
@@ -58,7 +65,10 @@ func (r Removal) String() string {
 	case r.UpTo:
 		amount = "up to " + amount
 	}
-	return fmt.Sprintf("%s of %s (%s)", amount, source, details)
+	if details == "" {
+		return amount + " of " + source
+	}
+	return fmt.Sprintf("%s of %s (%s)", amount, source, strings.TrimPrefix(details, "; "))
 }
 
 // Total returns the sums, in words that can follow "removes".

@@ -43,9 +43,15 @@ type Counter struct {
 	Leader func(topic cluster.TopicID, partition int32) (node int32)
 }
 
+// Effect is what a change does to stored jobs and records, by queue or topic.
+type Effect struct {
+	Removed []queuewire.Removal
+	Early   []queuewire.Removal // delayed jobs that become ready before their time
+}
+
 // Count returns what would go if the settings changed. What a deleted queue or topic has does not count.
 // rerouted names the topics whose queues may have other rules although their configs are the same.
-func (c Counter) Count(ctx context.Context, before, after Settings, rerouted []string) []queuewire.Removal {
+func (c Counter) Count(ctx context.Context, before, after Settings, rerouted []string) Effect {
 	var all []subject
 	for _, name := range touchedTopics(before, after, rerouted) {
 		all = append(all, c.subjectsOn(name, &before, &after)...)
@@ -66,10 +72,10 @@ func (c Counter) CountRewind(ctx context.Context, now Settings, r *queuewire.Rew
 			s.questions[i] = q
 		}
 	}
-	return c.count(ctx, []subject{s})
+	return c.count(ctx, []subject{s}).Removed
 }
 
-func (c Counter) count(ctx context.Context, subjects []subject) (all []queuewire.Removal) {
+func (c Counter) count(ctx context.Context, subjects []subject) (all Effect) {
 	limit := within
 	if deadline, has := ctx.Deadline(); has {
 		limit = min(limit, time.Until(deadline)/2) // the change itself needs time too
@@ -80,18 +86,26 @@ func (c Counter) count(ctx context.Context, subjects []subject) (all []queuewire
 	defer cancelEarly()
 	var mu sync.Mutex
 	wait.Each(subjects, subjectsTogether, func(s subject) error {
-		if r := c.countSubject(ctx, early, s); r.Count > 0 || r.Unknown {
-			r.Topic, r.Group = s.topic.Name, s.group
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, r)
-		}
+		sum := c.countSubject(ctx, early, s)
+		mu.Lock()
+		defer mu.Unlock()
+		all.Removed = s.appendCount(all.Removed, sum.result())
+		all.Early = s.appendCount(all.Early, sum.early)
 		return nil
 	})
 	return all
 }
 
-func (c Counter) countSubject(ctx, early context.Context, s subject) queuewire.Removal {
+// appendCount appends a count with the subject's name, unless the count is known to be 0.
+func (s subject) appendCount(all []queuewire.Removal, r queuewire.Removal) []queuewire.Removal {
+	if r.Count == 0 && !r.Unknown {
+		return all
+	}
+	r.Topic, r.Group = s.topic.Name, s.group
+	return append(all, r)
+}
+
+func (c Counter) countSubject(ctx, early context.Context, s subject) *total {
 	var mu sync.Mutex
 	var sum total
 	wait.Each(slices.Sorted(maps.Keys(s.questions)), partitionsTogether, func(partition int32) error {
@@ -103,16 +117,20 @@ func (c Counter) countSubject(ctx, early context.Context, s subject) queuewire.R
 		mu.Lock()
 		defer mu.Unlock()
 		sum.add(q, &f)
+		if q.Queue != nil && q.Queue.EndsDelays() {
+			sum.addEarly(&f, err == nil)
+		}
 		return nil
 	})
-	return sum.result()
+	return &sum
 }
 
 // total adds up the partitions of a subject.
 type total struct {
 	queuewire.Removal
-	ids  *limiter.Trial
-	jobs int64 // that are unfinished in a queue's partitions so far
+	early queuewire.Removal // see Effect
+	ids   *limiter.Trial
+	jobs  int64 // that are unfinished in a queue's partitions so far
 }
 
 func (t *total) add(q question, f *sharehub.Forecast) {
@@ -141,6 +159,20 @@ func (t *total) add(q question, f *sharehub.Forecast) {
 	t.UpTo = t.UpTo || f.UpTo
 	t.Unknown = t.Unknown || f.Unknown
 	t.Causes = append(t.Causes, f.Causes...)
+}
+
+// addEarly adds a partition of a queue whose delays are turned off.
+func (t *total) addEarly(f *sharehub.Forecast, responded bool) {
+	switch {
+	case !responded:
+		t.early.Unknown = true
+	case f.Early != nil:
+		t.early.Count += *f.Early
+		t.early.UpTo = t.early.UpTo || *f.Early > 0 && f.Count > 0 // the same change may remove them
+	case f.Jobs > 0:
+		t.early.Count += f.Jobs
+		t.early.UpTo = true
+	}
 }
 
 func (t *total) result() queuewire.Removal {

@@ -28,3 +28,16 @@ func TestDuplicateOfAnExpiringJobCounts(t *testing.T) {
 		}
 	}
 }
+
+func TestUncountedEarlyJobsAreNotZero(t *testing.T) {
+	var sum total
+	sum.addEarly(&sharehub.Forecast{Jobs: 5, Early: new(int64(2))}, true)
+	sum.addEarly(&sharehub.Forecast{Jobs: 4}, true) // from release 0.5
+	if got := sum.early; got.Count != 6 || !got.UpTo || got.Unknown {
+		t.Errorf("the count is %+v, want up to 6", got)
+	}
+	sum.addEarly(&sharehub.Forecast{}, false)
+	if !sum.early.Unknown {
+		t.Error("a leader that does not respond counts as 0")
+	}
+}

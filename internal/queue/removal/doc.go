@@ -6,6 +6,7 @@
 // (share.Trial), and a topic's on its list of segments.
 //
 // A job or record counts if it goes at once or within sharehub.Soon, and would have stayed without the change.
+// Delayed jobs that the change would let run early are counted separately.
 // What cannot be read in time gives an upper bound. A leader that does not answer makes the count unknown, never 0.
 //
 // # Goroutines

@@ -32,6 +32,7 @@ type tally struct {
 	finished, archiving int64
 	held                int64 // delayed
 	snoozed             int64 // those of them that a member has snoozed
+	byHeader            int64 // those of them that their own header delays
 	blocked             int64 // not delayed, but behind other records
 	tried               int64 // not delayed, and delivered before
 
@@ -84,6 +85,9 @@ func (t *tally) count(b *Batch, times int) {
 		t.archiving += records
 	case !b.NotBefore.IsZero():
 		t.held += records
+		if isHeaderDelay(b.Deliveries, b.Cause) {
+			t.byHeader += records
+		}
 		if b.Cause.IsSnoozed() {
 			t.snoozed += records
 		}
@@ -107,6 +111,7 @@ func (t *tally) add(u *tally, times int) {
 	t.archiving += n * u.archiving
 	t.held += n * u.held
 	t.snoozed += n * u.snoozed
+	t.byHeader += n * u.byHeader
 	t.blocked += n * u.blocked
 	t.tried += n * u.tried
 	t.batches += times * u.batches

@@ -22,6 +22,7 @@ type Config struct {
 	MaxAcquired   int  // how many records may be acquired at a time: share.partition.max.record.locks
 	Paused        bool // nothing is delivered; earlier deliveries can be acknowledged
 	Later         bool // delay headers of records are honoured
+	EndDelays     bool // delays that were read from headers earlier end too (end_delays.go); not with Later
 	StrictDelays  bool // a record whose delay cannot be read becomes a dead letter
 	Paced         bool // the caller sets Limits.Most to what a member can finish in time
 	Ordered       bool // records with the same key are delivered in order, one at a time
@@ -258,6 +259,9 @@ func (p *Partition) SetConfig(cfg Config) {
 	p.configureExpiry(&before)
 	p.configureLength(before.Length)
 	p.configureRunningKeys()
+	if cfg.EndDelays && !before.EndDelays {
+		p.endHeaderDelays()
+	}
 }
 
 // Err returns the error if a page could not be read, or nil. After such an error the partition

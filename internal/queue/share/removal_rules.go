@@ -35,7 +35,7 @@ func (c *Config) RemovalRules() RemovalRules {
 func (r RemovalRules) Config() Config {
 	return Config{
 		Expiry: r.Expiry, Length: r.Length, Dedup: r.Dedup, DeliveryLimit: r.LimitAtTake, LimitAtTake: true,
-		DeadLetters: r.DeadLetters, Later: r.Later, StrictDelays: r.StrictDelays, Committed: r.Committed,
+		DeadLetters: r.DeadLetters, Later: r.Later, EndDelays: !r.Later, StrictDelays: r.StrictDelays, Committed: r.Committed,
 	}
 }
 

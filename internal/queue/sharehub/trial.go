@@ -32,6 +32,9 @@ type Change struct {
 	MaxRunning time.Duration
 }
 
+// EndsDelays reports whether the change turns delays off.
+func (c *Change) EndsDelays() bool { return c.Before.Later && !c.After.Later }
+
 // Bound returns the most that the change can remove of some unfinished jobs, in a log that ends at end.
 func (c *Change) Bound(jobs, end int64) (f Forecast) {
 	before := c.Before
@@ -55,6 +58,8 @@ func (c *Change) Bound(jobs, end int64) (f Forecast) {
 type Forecast struct {
 	queuewire.Removal
 	Jobs int64 // that are unfinished
+	// Early counts the delayed jobs that would become ready. It is nil if they were not counted, as by release 0.5.
+	Early *int64 `json:",omitempty"`
 	// Firsts are the jobs that have won their ids within the partition. Other partitions may have the same ids.
 	Firsts []limiter.Claim
 }
@@ -138,13 +143,18 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 	}
 	is := after.outcomes()
 	var was outcomes
-	if is[released].Removed > 0 && !c.Anew {
+	var early *int64
+	if (is[released].Removed > 0 || c.EndsDelays()) && !c.Anew {
 		if before.see(end) != nil {
 			return f, false
 		}
+		if c.EndsDelays() {
+			before.machine.Tick(now)
+			early = new(before.machine.HeaderDelays())
+		}
 		was = before.outcomes()
 	}
-	f = Forecast{Removal: compare(was, is), Firsts: after.firsts}
+	f = Forecast{Removal: compare(was, is), Early: early, Firsts: after.firsts}
 	if after.lateDuplicates > 0 {
 		f.Count += after.lateDuplicates
 		f.Causes = append(f.Causes, share.ByDuplicates)

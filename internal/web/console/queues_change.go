@@ -225,11 +225,11 @@ func (r *request) changeQueueSetting() error {
 		value, message = nil, name+" has its default again."
 	}
 	if !r.isSure() {
-		switch removes, err := r.settingWouldRemove(q.Queue, name, value); {
+		switch effect, err := r.effectOfSetting(q.Queue, name, value); {
 		case err != nil:
 			return err
-		case removes != nil:
-			return r.confirmSetting(removes, q.URL("/queue/setting"))
+		case effect != queuewire.Effect{}:
+			return r.confirmSetting(effect, q.URL("/queue/setting"))
 		}
 	}
 	made, err := admin.SetQueueConfig(r.ctx, r.admin, q.Queue, name, value)
@@ -239,21 +239,24 @@ func (r *request) changeQueueSetting() error {
 	if made.Removes != nil {
 		message += " That removes " + made.Removes.Total() + "."
 	}
+	if made.RunsEarly != nil {
+		message += " That runs " + made.RunsEarly.Total() + " early."
+	}
 	for _, note := range made.Notes {
 		message += " " + sentence(note)
 	}
 	return r.done(message, "")
 }
 
-func (r *request) settingWouldRemove(q admin.Queue, name string, value *string) (*queuewire.Removals, error) {
+func (r *request) effectOfSetting(q admin.Queue, name string, value *string) (none queuewire.Effect, _ error) {
 	spec, err := admin.QueueConfigSpec(q, name, value)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	spec.DryRun = true
 	made, err := r.queues.Create(r.ctx, r.caller, spec)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
-	return made.Removes, nil
+	return made.Effect, nil
 }

@@ -160,7 +160,7 @@ func (r *request) changeTopicConfig() error {
 	case err != nil:
 		return err
 	case removes != nil:
-		return r.confirmSetting(removes, r.url("/topic/config", "name", preview.Topic))
+		return r.confirmSetting(queuewire.Effect{Removes: removes}, r.url("/topic/config", "name", preview.Topic))
 	}
 	altered, err := admin.AlterTopic(r.ctx, r.admin, r.get("name"), change)
 	if err != nil {

@@ -130,3 +130,13 @@ func TestApplyCountsALargeFile(t *testing.T) {
 		s.risks("groups: ["+strings.Join(groups, ",")+"]", "")
 	})
 }
+
+func TestApplyCountsJobsThatRunEarly(t *testing.T) {
+	const off = "queues: [{name: q, configs: {fanfold.delivery.delays: false}}]"
+	simulate(t, func(s simulation) {
+		s.withThreeRecords("queues: [{name: q}]")
+		s.risks(off, "")
+		must(t, errOf(s.Node(1).Queues().Publish(t.Context(), queueapi.Caller{}, "q", []queueapi.Message{{Delay: time.Hour}})))
+		s.applies(off, false, `so 1 job of queue "q" will run early`)
+	})
+}

@@ -80,3 +80,28 @@ func TestDelayBeyondTheRetentionOfTheTopic(t *testing.T) {
 		g.send(late...)
 	})
 }
+
+func TestTurningDelaysOff(t *testing.T) {
+	t.Parallel()
+	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
+		const month = 30 * 24 * time.Hour
+		g.send(queueapi.Message{Value: []byte("stored"), Delay: month}, queueapi.Message{Value: []byte("now")})
+		g.finishEach("now")
+		g.send(queueapi.Message{Value: []byte("unread"), Delay: month}, queueapi.Message{Value: []byte("ready")})
+		turnOff := func(dryRun bool) {
+			spec := queuewire.Spec{Queue: g.queue, Configs: map[string]string{setting.Delays: "false"}, DryRun: dryRun}
+			made, err := g.service().Create(g.T.Context(), anybody, spec)
+			g.Must(err)
+			if made.RunsEarly.Total() != "2 jobs" || made.Removes != nil {
+				g.T.Errorf("the change runs %v early, and removes %v", made.RunsEarly, made.Removes)
+			}
+			g.Pass(time.Second)
+		}
+		turnOff(true)
+		g.count(1, 0, 0, 2)
+		turnOff(false)
+		g.count(3, 0, 0, 0)
+		g.failOver()
+		g.take(queueapi.Take{Max: 10}, "stored unread ready")
+	})
+}

@@ -83,6 +83,9 @@ func (p *Planner) Apply(ctx context.Context, w *declared.Wanted, plan Report) (r
 			a.Risks = planned.Risks
 			a.Removes = planned.Removes
 			a.Extras = planned.Extras
+			if a.Result == declared.Deleted { // the plan has counted its jobs and records
+				a.Detail = cmp.Or(a.Detail, planned.Detail)
+			}
 		}
 		r = append(r, a)
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -92,6 +93,14 @@ func (g *Gateway) DelayedLost(ctx context.Context, before, after queueapi.Defini
 		messages += n.Ready + n.Delayed + n.Blocked + n.Locked
 	}
 	return messages, nil
+}
+
+// TopicOfStream returns the topic of the stream that a queue's entry names, or nil if that is not a stream.
+func (g *Gateway) TopicOfStream(defs queueapi.Definitions, e declared.Entry) *cluster.Topic {
+	if q := g.current().at(defs).stored(Name{VirtualHost: e.VirtualHost, Name: e.Name}); q != nil && q.IsStream() {
+		return q.Entry.Log
+	}
+	return nil
 }
 
 // HasSingleConsumer reports whether a topic is that of a queue with a single active consumer.

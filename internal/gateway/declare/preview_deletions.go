@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -22,14 +23,8 @@ func (f *future) deletion(ctx context.Context, e declared.Entry) (err error) {
 		gone = f.defs.Queue(name)
 	} else if o, err := f.declare(ctx, f.caller, e, declared.Mode{DryRun: true}); err != nil || o.Result != declared.Deleted { // it checks the rights
 		return err
-	}
-	switch t := e.Thing.(type) {
-	case *declared.AMQPQueue:
-		gone = f.defs.Named(queueapi.Name{VirtualHost: e.VirtualHost, Name: e.Name})
-	case *declared.SQSQueue:
-		if effect := f.effectOnSQS(ctx, f.caller, t); effect != nil {
-			gone = f.defs.Queue(effect.Queue)
-		}
+	} else {
+		gone = f.gatewayQueue(ctx, e)
 	}
 	if f.defs, err = f.defs.WithoutQueue(gone, !f.keepsLess || !plain && gone.HasOwnTopic()); err != nil {
 		return err
@@ -37,6 +32,50 @@ func (f *future) deletion(ctx context.Context, e declared.Entry) (err error) {
 	f.deleted = &e
 	f.defs, err = f.AMQP.Without(f.defs, e)
 	return err
+}
+
+// gatewayQueue returns the queue behind an AMQP or SQS entry. For other entries, the result does not work.
+func (f *future) gatewayQueue(ctx context.Context, e declared.Entry) (none queueapi.Entry) {
+	switch t := e.Thing.(type) {
+	case *declared.AMQPQueue:
+		return f.defs.Named(queueapi.Name{VirtualHost: e.VirtualHost, Name: e.Name})
+	case *declared.SQSQueue:
+		if effect := f.effectOnSQS(ctx, f.caller, t); effect != nil {
+			return f.defs.Queue(effect.Queue)
+		}
+	}
+	return none
+}
+
+// addContents adds to the dry run of a deletion how many jobs and records the queue, stream or topic has. The dry run
+// has checked the caller's permissions. The count is a detail and not a risk, because the file asks for this deletion.
+func (s *Service) addContents(ctx context.Context, c queueapi.Caller, e declared.Entry, o *declared.Outcome) error {
+	ctx, end, err := s.Queues.Turn(ctx, c, "")
+	if err != nil {
+		return err
+	}
+	defer end()
+	f := future{Service: s, caller: c, defs: s.Queues.Definitions()}
+	var topic *cluster.Topic
+	switch e.Thing.(type) {
+	case *declared.Topic:
+		topic = f.defs.Topic(e.Name)
+	case *declared.AMQPQueue:
+		topic = s.AMQP.TopicOfStream(f.defs, e)
+	}
+	var after queueapi.Definitions
+	if topic != nil {
+		after, err = f.defs.With(&cluster.DeleteTopic{ID: topic.ID})
+	} else {
+		after, err = f.defs.WithoutQueue(f.gatewayQueue(ctx, e), false)
+	}
+	if err != nil {
+		return err
+	}
+	if contents := s.Queues.WouldDelete(ctx, c, f.defs, after); contents != nil {
+		o.Detail = "with " + contents.String()
+	}
+	return nil
 }
 
 // countWaiting notes what the last step deletes of the messages that gateways keep in queues of their own.

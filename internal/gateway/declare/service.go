@@ -86,6 +86,9 @@ func (s *Service) answer(ctx context.Context, c queueapi.Caller, call *apply.Fil
 	if err == nil && call.DryRun {
 		err = s.addRisks(ctx, c, call.Entry, &a.Outcome)
 	}
+	if err == nil && call.DryRun && a.Outcome.Result == declared.Deleted {
+		err = s.addContents(ctx, c, call.Entry.Entries()[0], &a.Outcome)
+	}
 	return a, err
 }
 

@@ -140,3 +140,27 @@ func TestApplyCountsJobsThatRunEarly(t *testing.T) {
 		s.applies(off, false, `so 1 job of queue "q" will run early`)
 	})
 }
+
+func TestApplyCountsWhatADeletionContains(t *testing.T) {
+	const (
+		jobs    = `3 jobs of queue "q"`
+		records = `3 records of topic "q"`
+	)
+	for name, c := range map[string]struct{ first, list, want string }{
+		"a topic":         {"topics: [{name: q, partitions: 3}]", "topics", records},
+		"a queue's topic": {"queues: [{name: q}]", "topics", "3 jobs and 3 records: " + records + ", " + jobs},
+		"an AMQP queue":   {"amqp_queues: [{name: q}]", "amqp_queues", jobs},
+		"a stream":        {"amqp_queues: [{name: q, arguments: {x-queue-type: stream}}]", "amqp_queues", records},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(s simulation) {
+				s.withThreeRecords(c.first)
+				plan, carryOut := s.plan(c.list+": [{name: q, absent: true}]", false)
+				if plan[0].Detail != "with "+c.want || plan.Risks() != nil {
+					t.Errorf("the plan says %q with the risks %q, want %q and no risk", plan[0].Detail, plan.Risks(), c.want)
+				}
+				must(t, carryOut())
+			})
+		})
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -50,4 +51,20 @@ func TestApplyCountsForNewQueuesOfSQS(t *testing.T) {
 	c.receive(queue, "WaitTimeSeconds=20")
 	const redrive = "{deadLetterTargetArn: 'arn:aws:sqs:us-east-1:000000000000:dead', maxReceiveCount: 1}"
 	c.risks("delivery limit", "sqs_queues: [{name: dead}, {name: %q, attributes: {RedrivePolicy: %s}}]", queue, redrive)
+}
+
+func TestApplyCountsTheJobsOfADeletedSQSQueue(t *testing.T) {
+	c := startSNS(t)
+	c.risks("", "sqs_queues: [{name: doomed}]")
+	must(t, errOf(c.node.queues.Publish(c.Context(), queueapi.Itself(""), "doomed", []queueapi.Message{{}, {Delay: time.Minute}})))
+	wanted, err := declared.Read(strings.NewReader("sqs_queues: [{name: doomed, absent: true}]"), nil)
+	must(t, err)
+	planner := apply.To(c.node.admin)
+	plan, err := planner.Plan(c.Context(), wanted)
+	must(t, err)
+	done, err := planner.Apply(c.Context(), wanted, plan)
+	must(t, err)
+	if want := `with 2 jobs of queue "doomed"`; plan[0].Detail != want || done[0].Detail != want {
+		t.Errorf("the plan says %q and the result %q, want %q", plan[0].Detail, done[0].Detail, want)
+	}
 }

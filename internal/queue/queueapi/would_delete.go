@@ -1,0 +1,56 @@
+package queueapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+const (
+	// deletedWithin is how long WouldDelete waits for leaders. After that, a count is unknown.
+	deletedWithin = 6 * time.Second
+	// deletedTogether is how many queues and topics it counts at a time.
+	deletedTogether = 8
+)
+
+// WouldDelete counts what EffectOf leaves out: the unfinished jobs of the queues that a change deletes or leaves without
+// a topic, and the records of the topics that it deletes. It returns nil for none. Call it only for a caller who may make the change.
+func (s *Service) WouldDelete(ctx context.Context, c Caller, before, after Definitions) *queuewire.Removals {
+	ctx, cancel := context.WithTimeout(ctx, deletedWithin)
+	defer cancel()
+	var gone []*queuewire.Removal
+	for was := range after.image.TopicsChangedSince(before.image) {
+		if was != nil && after.image.TopicByID(was.ID) == nil {
+			gone = append(gone, &queuewire.Removal{Topic: was.Name})
+		}
+	}
+	for _, e := range after.GoneSince(before) {
+		gone = append(gone, &queuewire.Removal{Topic: e.Topic, Group: e.Group})
+	}
+	wait.Each(gone, deletedTogether, func(r *queuewire.Removal) error {
+		s.countContents(ctx, before, r)
+		return nil
+	})
+	var all []queuewire.Removal
+	for _, r := range gone {
+		if r.Count > 0 || r.Unknown {
+			all = append(all, *r)
+		}
+	}
+	return s.summed(c, all)
+}
+
+// countContents fills in the count of the queue or topic that r names.
+func (s *Service) countContents(ctx context.Context, d Definitions, r *queuewire.Removal) {
+	if r.Group != "" {
+		n, err := s.Count(ctx, Itself(""), Queue{Topic: r.Topic, Group: r.Group})
+		r.Count = n.Ready + n.Delayed + n.Blocked + n.Locked
+		r.Unknown = err != nil
+		return
+	}
+	_, offsets, err := inner(s).Offsets(ctx, d.Topic(r.Topic), queuewire.Position{Kind: queuewire.AtEnd})
+	r.Count = offsets
+	r.Unknown = err != nil
+}

@@ -136,7 +136,7 @@ func TestApplyCountsJobsThatRunEarly(t *testing.T) {
 	simulate(t, func(s simulation) {
 		s.withThreeRecords("queues: [{name: q}]")
 		s.risks(off, "")
-		must(t, errOf(s.Node(1).Queues().Publish(t.Context(), queueapi.Caller{}, "q", []queueapi.Message{{Delay: time.Hour}})))
+		must(s.t, errOf(s.Node(1).Queues().Publish(s.t.Context(), queueapi.Caller{}, "q", []queueapi.Message{{Delay: time.Hour}})))
 		s.applies(off, false, `so 1 job of queue "q" will run early`)
 	})
 }
@@ -159,7 +159,7 @@ func TestApplyCountsWhatADeletionContains(t *testing.T) {
 				if plan[0].Detail != "with "+c.want || plan.Risks() != nil {
 					t.Errorf("the plan says %q with the risks %q, want %q and no risk", plan[0].Detail, plan.Risks(), c.want)
 				}
-				must(t, carryOut())
+				must(s.t, carryOut())
 			})
 		})
 	}

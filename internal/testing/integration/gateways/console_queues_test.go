@@ -429,3 +429,12 @@ func TestConsoleAsksBeforeItEndsAStream(t *testing.T) {
 	b.post("/topic/grow?name=grown-stream", "partitions", "2").want(200, "cannot be undone?", "is a stream")
 	b.post("/topic/grow?name=grown-stream", "partitions", "2", "sure", "yes").want(200, "2 partitions")
 }
+
+func TestConsoleAsksBeforeJobsRunEarly(t *testing.T) {
+	site := startSecuredConsole(t)
+	b, q := site.browser("admin"), site.queueCalled("hurried")
+	q.send(queueapi.Message{Delay: time.Hour}, queueapi.Message{})
+	change := q.path("/queue/setting")
+	b.post(change, "config", setting.Delays, "value", "false").want(200, "Run 1 job early?", `name="sure"`)
+	b.post(change, "config", setting.Delays, "value", "false", "sure", "yes").want(200, "That runs 1 job early.")
+}

@@ -86,7 +86,7 @@ func TestTurningDelaysOff(t *testing.T) {
 	withQueue(t, 3, queuewire.Spec{}, func(g *queueRig) {
 		const month = 30 * 24 * time.Hour
 		g.send(queueapi.Message{Value: []byte("stored"), Delay: month}, queueapi.Message{Value: []byte("now")})
-		g.finishEach("now")
+		g.settle(queueapi.Ack, g.take(queueapi.Take{Max: 1}, "now")...)
 		g.send(queueapi.Message{Value: []byte("unread"), Delay: month}, queueapi.Message{Value: []byte("ready")})
 		turnOff := func(dryRun bool) {
 			spec := queuewire.Spec{Queue: g.queue, Configs: map[string]string{setting.Delays: "false"}, DryRun: dryRun}
@@ -103,5 +103,23 @@ func TestTurningDelaysOff(t *testing.T) {
 		g.count(3, 0, 0, 0)
 		g.failOver()
 		g.take(queueapi.Take{Max: 10}, "stored unread ready")
+	})
+}
+
+// A deleted queue has the default configs, in which delays are off.
+func TestDeletingAQueueEndsNoDelays(t *testing.T) {
+	t.Parallel()
+	withQueue(t, 1, queuewire.Spec{}, func(g *queueRig) {
+		g.send(queueapi.Message{Delay: time.Hour})
+		taken := make(chan []queueapi.Job, 1)
+		go func() {
+			jobs, _ := g.service().Take(g.T.Context(), anybody, g.queue, queueapi.Take{Max: 1, Wait: 10 * time.Second}) // it may report the deletion
+			taken <- jobs
+		}()
+		g.Pass(time.Second)
+		g.deleteKeepingTopic(g.queue)
+		if jobs := <-taken; len(jobs) > 0 {
+			g.T.Errorf("the waiting worker gets %+v", jobs)
+		}
 	})
 }

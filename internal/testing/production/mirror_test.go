@@ -50,6 +50,12 @@ var mirrorRows = []row{
 	{"mirror status", "describe topic @; describe group @; describe group @-g", source, steps{
 		asAdminMirroring(copied, spread, command("mirror status", `@ +{source} +1 `, `@-g +@ +ready`, "!dlq.@")),
 	}},
+	{"the overview shows a stopped mirror", "describe topic @", mirrored, steps{
+		soon(asAdmin(reportStop), page("/overview/health", "mirror of @ is not running", "!dlq.@")),
+	}},
+	{"cluster status warns of a stopped mirror", "describe cluster; describe topic @", mirrored, steps{
+		soon(asAdmin(reportStop), command("cluster status", "Warnings:", "the mirror of @ is not running", "!mirror of dlq.@")),
+	}},
 	{"a producer is no mirror", "write topic @", mirrored, steps{isNoMirror}},
 	{"nor is a user who may delete records", "read,write,delete topic @", mirrored, steps{isNoMirror}},
 }
@@ -157,5 +163,11 @@ var sendPromotion = asMirror("promote a mirror", func(c *caller, client *admin.C
 		return err
 	}
 	_, err = client.CallMirrors(c.ctx, mirrorwire.Call{Promote: []mirrorwire.Promote{{ID: id, Ends: []int64{ends[c.name][0].Offset}}}})
+	return err
+})
+
+// reportStop sends the last report of a mirror that ends. A killed mirror is noticed only after 30 seconds.
+var reportStop = asMirror("report that a mirror has stopped", func(c *caller, client *admin.Client, _ kmsg.Requestor, id mirrorwire.ID) error {
+	_, err := client.CallMirrors(c.ctx, mirrorwire.Call{Report: []mirrorwire.Report{{ID: id, Progress: &mirrorwire.Progress{Stopped: true}}}})
 	return err
 })

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -119,7 +118,7 @@ func (s *Server) deleteRequested(ctx context.Context, asked *kmsg.DeleteTopicsRe
 		return errNotBegun
 	}
 	out.Topic, out.TopicID = &t.Name, t.ID
-	_, err = s.change(ctx, &cluster.DeleteTopic{ID: t.ID, TimeMs: time.Now().UnixMilli()})
+	_, err = s.change(ctx, &cluster.DeleteTopic{ID: t.ID, TimeMs: s.host.Now().UnixMilli()})
 	return err
 }
 

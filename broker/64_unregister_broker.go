@@ -30,7 +30,7 @@ func (c *conn) unregisterBroker(ctx context.Context, req *kmsg.UnregisterBrokerR
 	}
 	var err error
 	if c.srv.node.Image().Node(req.BrokerID) != nil {
-		cmd := &cluster.RemoveNode{ID: req.BrokerID, TimeMs: time.Now().UnixMilli()}
+		cmd := &cluster.RemoveNode{ID: req.BrokerID, TimeMs: c.srv.host.Now().UnixMilli()}
 		if err = c.srv.node.Image().Validate(cmd); err == nil {
 			_, err = c.srv.node.Propose(ctx, cmd)
 		}
@@ -54,7 +54,7 @@ func (s *Server) replaceNode(ctx context.Context, id int32) error {
 	if s.node.Alive(id) {
 		return protocol.Errorf(kerr.InvalidRequest, "node %d is up: stop it before you give up its data", id)
 	}
-	cmd := &cluster.ReplaceNode{ID: id, Directory: n.Directory, TimeMs: time.Now().UnixMilli()}
+	cmd := &cluster.ReplaceNode{ID: id, Directory: n.Directory, TimeMs: s.host.Now().UnixMilli()}
 	if err := cmp.Or(image.Validate(cmd), cmd.CheckMajorities(image, s.node.Alive)); err != nil {
 		return err
 	}

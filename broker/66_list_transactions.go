@@ -28,7 +28,7 @@ const (
 func (c *conn) listTransactions(ctx context.Context, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	t := c.srv.transactions
-	wanted := transactionFilter(req, time.Now(), resp)
+	wanted := transactionFilter(req, c.srv.host.Now(), resp)
 	if len(req.ProducerIDFilters) > 0 && t.Loading() {
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // a missing transaction would count as hanging
 		return resp

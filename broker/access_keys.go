@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -45,7 +44,7 @@ func (s *Server) doKeyCall(ctx context.Context, call accesskey.Call) ([]accesske
 		if len(keysOf(image, call.User)) >= accesskey.MaxPerUser {
 			return nil, protocol.Errorf(kerr.PolicyViolation, "a user has at most %d access keys; delete one first", accesskey.MaxPerUser)
 		}
-		key := accesskey.New(call.User, time.Now())
+		key := accesskey.New(call.User, s.host.Now())
 		_, err := s.queues.Define(ctx, []cluster.DefinitionChange{
 			{Key: accesskey.Prefix + key.ID, Value: key.Stored(), Owners: []cluster.Owner{cluster.UserOwner(key.User)}, Checked: true},
 		})

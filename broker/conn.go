@@ -78,10 +78,10 @@ type conn struct {
 	sharer     shareSessionKey     // as the last ShareFetch named it
 	clientID   string              // of the last request
 
-	draining   atomic.Bool              // read no more requests
-	held       atomic.Int64             // read none before this time, in Unix nanoseconds; 0: at once
-	librdkafka atomic.Bool              // the client uses librdkafka
-	software   atomic.Pointer[software] // nil: the client does not say
+	draining   atomic.Bool               // read no more requests
+	held       atomic.Pointer[time.Time] // read none before this time; nil: at once
+	librdkafka atomic.Bool               // the client uses librdkafka
+	software   atomic.Pointer[software]  // nil: the client does not say
 
 	mu struct {
 		sync.Mutex

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -43,7 +42,7 @@ func (s *Server) onController(check func() []finding.Finding) func() []finding.F
 }
 
 func (s *Server) mirrorFindings() (found []finding.Finding) {
-	now := time.Now().UnixMilli()
+	now := s.host.Now().UnixMilli()
 	for key, d := range s.node.Image().Definitions(mirrorwire.StatePrefix) {
 		if state, err := mirrorwire.ParseState(d.Value); err == nil {
 			found = append(found, state.Findings(strings.TrimPrefix(key, mirrorwire.StatePrefix), now)...)

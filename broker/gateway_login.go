@@ -59,7 +59,7 @@ func (g *gate) Token(from queue.Caller, token string) (principal.Principal, erro
 		if l.tokens == nil {
 			continue
 		}
-		verified, err := l.verifyToken(token)
+		verified, err := l.verifyToken(token, g.srv.host.Now())
 		if err == nil {
 			return principal.User(verified.User), nil
 		}

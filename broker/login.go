@@ -125,7 +125,7 @@ func (c *conn) newExchange(mechanism string) exchange {
 		return scramLogin{server, c.srv, c.ip}
 	}
 	if mechanism == oauthBearer {
-		return &tokenLogin{listener: c.listener}
+		return &tokenLogin{listener: c.listener, now: c.srv.host.Now}
 	}
 	return &plainLogin{srv: c.srv, from: c.ip}
 }
@@ -172,7 +172,7 @@ func (c *conn) stepLogin(token []byte) (answer []byte, lifetime time.Duration, e
 func (c *conn) lifetime(mechanism string, e exchange) time.Duration {
 	most := time.Duration(c.listener.ReauthMillis(mechanism)) * time.Millisecond
 	if t, ok := e.(interface{ Expires() time.Time }); ok {
-		left := max(time.Until(t.Expires()), time.Millisecond)
+		left := max(t.Expires().Sub(c.srv.host.Now()), time.Millisecond)
 		if most == 0 || left < most {
 			return left
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -47,7 +46,7 @@ func (c *conn) answerMirrorCall(ctx context.Context, k *call, asked *mirrorwire.
 		a.Mirrors, err = m.promote(ctx)
 	}
 	a.Failure = mirrorwire.FailureOf(err)
-	a.NowMillis = time.Now().UnixMilli()
+	a.NowMillis = c.srv.host.Now().UnixMilli()
 	return a
 }
 
@@ -101,7 +100,7 @@ func (m *mirrorCall) change(ctx context.Context, n int, whole bool, one func(p *
 		if err != nil {
 			return nil, nil, err
 		}
-		p := &mirrorplan.Plan{Plan: catalog.NewPlan(image), Host: s.host, Configs: s.node.Configs(), NowMillis: time.Now().UnixMilli()}
+		p := &mirrorplan.Plan{Plan: catalog.NewPlan(image), Host: s.host, Configs: s.node.Configs(), NowMillis: s.host.Now().UnixMilli()}
 		mirrors := make([]mirrorwire.Mirror, n)
 		for i := range mirrors {
 			name, err := one(p, i)

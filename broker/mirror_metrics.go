@@ -2,7 +2,6 @@ package broker
 
 import (
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -37,7 +36,7 @@ func (m *mirrorMetrics) collect(node Node, ch chan<- prometheus.Metric) {
 	if node.Controller() != node.NodeID() {
 		return
 	}
-	now := time.Now().UnixMilli()
+	now := timeOf(node).UnixMilli()
 	for key, d := range node.Image().Definitions(mirrorwire.StatePrefix) {
 		s, err := mirrorwire.ParseState(d.Value)
 		_, running := s.Silence(now)

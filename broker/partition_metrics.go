@@ -71,7 +71,7 @@ func (p *partitionCollector) Collect(ch chan<- prometheus.Metric) {
 			size := r.SizeBytes()
 			count++
 			total += size
-			undecided := transactions.add(r)
+			undecided := transactions.add(r, timeOf(p.node))
 			if !each {
 				continue
 			}
@@ -99,7 +99,7 @@ type openTransactions struct {
 }
 
 // add adds a partition. It returns how many offsets readers of committed records do not get yet.
-func (o *openTransactions) add(r Replica) (undecided int64) {
+func (o *openTransactions) add(r Replica, now time.Time) (undecided int64) {
 	tr, ok := r.(node.TransactionalReplica)
 	if !ok || !r.Serving() {
 		return 0
@@ -109,6 +109,6 @@ func (o *openTransactions) add(r Replica) (undecided int64) {
 		return 0
 	}
 	o.count += n
-	o.age = max(o.age, time.Since(since))
+	o.age = max(o.age, now.Sub(since))
 	return r.HighWatermark() - tr.LastStableOffset()
 }

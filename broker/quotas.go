@@ -54,10 +54,10 @@ func (c *conn) hold(k *call, wait time.Duration) {
 		return
 	}
 	k.throttleMillis = max(k.throttleMillis, int32(wait.Milliseconds()))
-	until := time.Now().Add(wait).UnixNano()
+	until := time.Now().Add(wait)
 	for {
 		last := c.held.Load()
-		if last >= until || c.held.CompareAndSwap(last, until) {
+		if last != nil && !last.Before(until) || c.held.CompareAndSwap(last, &until) {
 			return
 		}
 	}
@@ -67,12 +67,12 @@ func (c *conn) hold(k *call, wait time.Duration) {
 func (c *conn) waitOut() error {
 	for {
 		until := c.held.Load()
-		if until == 0 {
+		if until == nil {
 			return nil
 		}
-		left := time.Until(time.Unix(0, until))
+		left := time.Until(*until)
 		if left <= 0 {
-			c.held.CompareAndSwap(until, 0)
+			c.held.CompareAndSwap(until, nil)
 			continue
 		}
 		c.writeAnswers()

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/backup/cuts"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
@@ -39,6 +40,19 @@ type wholeNode interface {
 }
 
 var _, _ wholeNode = (*node.Node)(nil), (*servedNode)(nil)
+
+// clockOwner is a node that compares its clock with those of its peers.
+type clockOwner interface{ Clock() *clock.Clock }
+
+var _ clockOwner = (*node.Node)(nil)
+
+// timeOf returns the wall-clock time of a node, for code that has no Server.
+func timeOf(n node.Core) time.Time {
+	if own, ok := n.(clockOwner); ok {
+		return own.Clock().Now()
+	}
+	return time.Unix(0, time.Now().UnixNano())
+}
 
 // LeadsAlone reports whether Confirm would have nobody to ask.
 func (n *servedNode) LeadsAlone(id replication.GroupID) bool {

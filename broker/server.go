@@ -163,6 +163,9 @@ func (s *Server) Addr(listener string) net.Addr {
 // Serve begins to accept connections, and answers for the node. It returns at once.
 func (s *Server) Serve(node Node) {
 	s.node.Core = node
+	if own, ok := node.(clockOwner); ok {
+		s.host.SetClock(own.Clock())
+	}
 	s.host.Start()
 	if p := s.cfg.Authorizer; p != nil && len(p.SuperUsers) == 0 && !p.AllowUncovered && node.Image().NumACLs() == 0 {
 		s.log.Warn("nobody may do anything: there is an authorizer, but no ACL, and no super user who could add one; set super.users")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -52,7 +51,7 @@ func (f *shareFetchCall) list() {
 		return
 	}
 	l.most.Store(max(l.most.Load(), f.request.MaxRecords))
-	l.since = cmp.Or(l.since, time.Now().UnixMilli())
+	l.since = cmp.Or(l.since, f.srv.host.Now().UnixMilli())
 	if f.request.ShareSessionEpoch == epochInitial {
 		host, program := queuewire.ProgramOf(&f.request.UnknownTags)
 		l.host = strings.Clone(register.CleanName(host))

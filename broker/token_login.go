@@ -22,6 +22,7 @@ type tokenLogin struct {
 	listener *listener
 	token    jwt.Token
 	refused  error
+	now      func() time.Time
 }
 
 func (l *tokenLogin) User() string { return l.token.User }
@@ -36,10 +37,10 @@ func (l *listener) skew() time.Duration {
 }
 
 // verifyToken checks a token by the listener's rules.
-func (l *listener) verifyToken(token string) (jwt.Token, error) {
+func (l *listener) verifyToken(token string, now time.Time) (jwt.Token, error) {
 	return l.tokens.Verify(token, jwt.Rules{
 		Issuer: l.TokenIssuer, Audiences: l.TokenAudiences, Subject: l.TokenSubject, AudienceClaim: l.TokenAudienceClaim, Skew: l.skew(),
-	})
+	}, now)
 }
 
 func (l *tokenLogin) Step(message []byte) (answer []byte, done bool, err error) {
@@ -50,7 +51,7 @@ func (l *tokenLogin) Step(message []byte) (answer []byte, done bool, err error) 
 	if err != nil {
 		return nil, false, err
 	}
-	l.token, l.refused = l.listener.verifyToken(token)
+	l.token, l.refused = l.listener.verifyToken(token, l.now())
 	if l.refused == nil && as != "" && as != l.token.User {
 		l.refused = errors.New("the token is somebody else's")
 	}

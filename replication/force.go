@@ -61,7 +61,7 @@ func (n *Node) appendForced(ctx context.Context, cfg ForceConfig) error {
 		return err
 	}
 	l, err := log.Open(ctx, cfg.FromDir, log.Config{
-		FS: n.cfg.FS, Syncer: n.syncer, Limits: cfg.Limits, Now: n.cfg.Now, Logger: n.cfg.Logger,
+		FS: n.cfg.FS, Syncer: n.syncer, Limits: cfg.Limits, Now: n.wallClock(), Logger: n.cfg.Logger,
 	})
 	if err != nil {
 		return err

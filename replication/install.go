@@ -166,7 +166,7 @@ func (g *Group) fetchPlan(ctx context.Context, src source) (*installPlan, manife
 // fetchLog builds the plan's log in the directory beside this replica's.
 func (g *Group) fetchLog(ctx context.Context, src source, p *installPlan, began time.Time) error {
 	im, err := log.NewImport(filepath.Join(g.cfg.Dir, installDir), log.Config{
-		FS: g.node.cfg.FS, Reserve: g.node.cfg.Reserve, Limits: g.limits(), Now: g.node.cfg.Now, Logger: g.cfg.Logger,
+		FS: g.node.cfg.FS, Reserve: g.node.cfg.Reserve, Limits: g.limits(), Now: g.node.wallClock(), Logger: g.cfg.Logger,
 	}, p.log)
 	if err != nil {
 		return err

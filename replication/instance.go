@@ -85,7 +85,7 @@ func (g *Group) openLog(ctx context.Context) (*log.Log, error) {
 	g.leftOver.Store(there)
 	conf := log.Config{
 		FS: g.node.cfg.FS, Syncer: g.node.syncer, Reserve: g.node.cfg.Reserve, Limits: limits,
-		Urgent: g.cfg.Urgent, Now: g.node.cfg.Now, Logger: g.cfg.Logger,
+		Urgent: g.cfg.Urgent, Now: g.node.wallClock(), Logger: g.cfg.Logger,
 	}
 	if vt, _ := g.node.Votes().get(g.key); !g.cfg.Join && vt == (vote{term: firstTerm}) { // it has nothing else yet
 		conf.Founding = g.founding()

@@ -83,15 +83,19 @@ func (g *MetadataGroup) ownStatus(r *raft.Raft) MetadataStatus {
 		contacts = g.mu.transport.contacts(g.mu.term)
 	}
 	for _, server := range g.mu.servers {
-		m := MetadataReplica{Node: nodeOf(server.ID), Voter: server.Suffrage == raft.Voter, Contact: contacts[server.ID]}
+		m := MetadataReplica{Node: nodeOf(server.ID), Voter: server.Suffrage == raft.Voter}
+		contact := contacts[server.ID]
+		var caughtUp time.Time
 		if server.ID == g.serverID() {
-			m.Index, m.Contact, m.CaughtUp = last, now, now
+			m.Index, contact, caughtUp = last, now, now
 		} else if p := g.mu.progress[server.ID]; p != nil {
-			m.Index, m.CaughtUp = p.match, p.caughtUp
-			if p.match >= last && m.Contact.After(m.CaughtUp) {
-				m.CaughtUp = m.Contact
+			m.Index, caughtUp = p.match, p.caughtUp
+			if p.match >= last && contact.After(caughtUp) {
+				caughtUp = contact
 			}
 		}
+		m.Contact = g.timestamp(contact)
+		m.CaughtUp = g.timestamp(caughtUp)
 		s.Replicas = append(s.Replicas, m)
 	}
 	slices.SortFunc(s.Replicas, func(a, b MetadataReplica) int { return int(a.Node) - int(b.Node) })
@@ -153,4 +157,12 @@ func fromUnixMilli(ms uint64) time.Time {
 		return time.Time{}
 	}
 	return time.UnixMilli(int64(ms))
+}
+
+// timestamp converts a result of time.Now to a time that other nodes can compare. The zero time stays zero.
+func (g *MetadataGroup) timestamp(t time.Time) time.Time {
+	if n := g.cfg.Node; n != nil && n.cfg.Clock != nil {
+		return n.cfg.Clock.At(t)
+	}
+	return time.Unix(t.Unix(), int64(t.Nanosecond()))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/log"
@@ -38,6 +39,7 @@ type NodeConfig struct {
 	Syncer  *log.SyncScheduler // nil: one with default settings
 	Reserve *log.DiskReserve   // of the disks; nil: the logs may fill them
 	Now     func() time.Time   // nil: time.Now
+	Clock   *clock.Clock       // gives logs their wall-clock time; nil: Now does
 
 	// CatchupBytesPerSecond limits what this node sends, and what it receives, to fill
 	// replicas that are far behind: whole segments and entries. 0 means no limit.
@@ -372,4 +374,12 @@ type slogWriter struct{ l *slog.Logger }
 func (w slogWriter) Write(p []byte) (int, error) {
 	w.l.Debug(string(bytes.TrimSpace(p)))
 	return len(p), nil
+}
+
+// wallClock returns the clock for times that a log stores.
+func (n *Node) wallClock() func() time.Time {
+	if n.cfg.Clock == nil {
+		return n.cfg.Now
+	}
+	return n.cfg.Clock.Now
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -146,7 +147,7 @@ func (f *createQueueFlags) parse(spec *queuewire.Spec) error {
 	if from == "" {
 		return nil
 	}
-	if spec.From, err = admin.ParseFrom("--from", from); err != nil {
+	if spec.From, err = admin.ParseFrom("--from", from, time.Now()); err != nil {
 		return usagef("%s", err)
 	}
 	return nil

@@ -40,6 +40,20 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 4m, exp_samples: []}
       - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 50m, exp_samples: [{labels: '{}', value: 2}]}
 
+  - name: clocks are wrong
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_clock_skew_seconds{job="fanfold", instance="a"}', values: "-10800x10"}
+      - {series: 'fanfold_clock_skew_seconds{job="fanfold", instance="b"}', values: "1x10"}
+      - {series: 'fanfold_clock_deletions_postponed{job="fanfold", instance="c"}', values: "1x2 0x7"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{labels: '{alertname="FanfoldDeletionsPostponed"}', value: 1}]
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="FanfoldClockSkew"}', value: 1}]
+
   - name: an upgrade is not finalized
     interval: 1m
     input_series:

@@ -171,6 +171,21 @@ groups:
           summary: "All requests to the endpoint of queue {{ $labels.topic }} have failed for {{ $value | humanizeDuration }}"
           description: "fanfold queue describe shows the last error. After --push-grace (one hour by default), the failures can make dead letters."
 
+      - alert: FanfoldClockSkew
+        expr: abs(fanfold_clock_skew_seconds{job="fanfold"}) > 3
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The system clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the cluster's time"
+          description: "The node ignores its system clock. Fix the machine's time synchronization before a second clock fails."
+
+      - alert: FanfoldDeletionsPostponed
+        expr: fanfold_clock_deletions_postponed{job="fanfold"} > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} postpones expiry and retention, because it cannot confirm the time"
+          description: "Check the system clocks now. After a jump forward, deletions resume in 10 minutes. fanfold cluster status has the details."
+
       - alert: FanfoldUpgradeNotFinalized
         expr: max by (job, namespace) (fanfold_cluster_finalization_pending{job="fanfold"}) > 0
         for: 7d

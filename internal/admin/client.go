@@ -40,6 +40,8 @@ type Options struct {
 	Calls func(context.Context, queuewire.Call) *queuewire.Answer
 	// Decode replaces kgo.ProcessFetchPartition inside a broker, which limits its memory. It may leave out later batches.
 	Decode jobs.Decoder
+	// Now is set inside a broker, and returns its wall-clock time. nil means the system clock.
+	Now func() time.Time
 
 	nodes *silence.Watch // Connect sets it, so that a client's further clients know its silent nodes
 }
@@ -63,6 +65,14 @@ type Client struct {
 		inUse   bool       // a connection was opened after that
 		givenUp bool       // no broker has answered in time
 	}
+}
+
+// Now returns the time to compare timestamps with.
+func (c *Client) Now() time.Time {
+	if c.options.Now != nil {
+		return c.options.Now()
+	}
+	return time.Now()
 }
 
 // firstAnswer remembers which address has answered a ping.

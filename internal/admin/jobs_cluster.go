@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -246,3 +247,5 @@ func LookUpTopic(ctx context.Context, c *Client, name string) (kadm.TopicDetail,
 	}
 	return t, nil
 }
+
+func (k remoteCluster) Now() time.Time { return k.c.Now() }

@@ -41,7 +41,7 @@ func (s *Group) fillTimeLag(ctx context.Context, c *Client) error {
 	maps.DeleteFunc(r.Pending, func(at TopicPartition, _ *OffsetRange) bool { return unreadable[at.Topic] })
 	if len(r.Pending) > 0 {
 		if err := c.readFirst(ctx, &r, func(at TopicPartition, record *kgo.Record) {
-			age := max(time.Since(record.Timestamp).Milliseconds(), 0)
+			age := max(c.Now().Sub(record.Timestamp).Milliseconds(), 0)
 			unread[at].LagMillis = &age
 		}); err != nil {
 			return err

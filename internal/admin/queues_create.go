@@ -68,9 +68,9 @@ func AddConfig(s *queuewire.Spec, name, value string) error {
 }
 
 // ParseFrom reads where a new queue begins. name is that of the flag or the field.
-func ParseFrom(name, text string) (*Position, error) {
-	at, err := queuewire.ParsePosition(text, time.Now())
-	if at.Kind == AtTime && at.N > time.Now().UnixMilli() {
+func ParseFrom(name, text string, now time.Time) (*Position, error) {
+	at, err := queuewire.ParsePosition(text, now)
+	if at.Kind == AtTime && at.N > now.UnixMilli() {
 		err = fmt.Errorf("%s %s is in the future, and a queue gets all records from now on; write end, or a time that has passed, such as -1h", name, text)
 	}
 	return &at, err

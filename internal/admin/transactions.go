@@ -79,7 +79,7 @@ func DescribeTransactions(ctx context.Context, c *Client, ids []string, missing 
 		}
 		if t.IsOpen() && d.StartTimestamp >= 0 {
 			started := time.UnixMilli(d.StartTimestamp)
-			age := max(time.Since(started).Milliseconds(), 0)
+			age := max(c.Now().Sub(started).Milliseconds(), 0)
 			t.Started, t.OpenMillis = &started, &age
 		}
 		found = append(found, t)
@@ -164,7 +164,7 @@ func (c *Client) openTransactions(ctx context.Context, of kadm.TopicsSet) ([]Ope
 				open = append(open, OpenTransaction{
 					Topic: p.Topic, Partition: p.Partition, StartOffset: d.CurrentTxnStartOffset, ProducerID: d.ProducerID,
 					ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: d.CoordinatorEpoch,
-					SilentMillis: max(time.Now().UnixMilli()-d.LastTimestamp, 0),
+					SilentMillis: max(c.Now().UnixMilli()-d.LastTimestamp, 0),
 				})
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
@@ -21,7 +22,7 @@ func CheckThing(ctx context.Context, thing declared.Thing, node *configs.Setting
 		}
 		return cmp.Or(cluster.ValidateTopicName(t.Name), err, configs.ValidateAll(configs.Topic, plain))
 	case *declared.Queue:
-		spec, err := SpecOf(t)
+		spec, err := SpecOf(t, time.Now())
 		return cmp.Or(cluster.ValidateTopicName(t.Name), err, configs.ValidateGroup(spec.Configs))
 	case *declared.Cluster, *declared.Group, *declared.ClientMetrics:
 		_, _, err := configsOf(t)

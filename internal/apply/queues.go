@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin"
@@ -15,7 +16,7 @@ import (
 )
 
 // SpecOf returns the call that an entry stands for.
-func SpecOf(q *declared.Queue) (s queuewire.Spec, err error) {
+func SpecOf(q *declared.Queue, now time.Time) (s queuewire.Spec, err error) {
 	s = queuewire.Spec{
 		Queue: admin.Queue{Topic: q.Name, Group: cmp.Or(q.Group, q.Name)}, Partitions: q.Partitions, Replicas: int32(q.Replicas),
 		DeadLetterQueue: q.DeadLetterQueue, Push: queuewire.Push{URL: q.Push, Secret: q.PushSecret}, Unset: q.Unset,
@@ -31,7 +32,7 @@ func SpecOf(q *declared.Queue) (s queuewire.Spec, err error) {
 		}
 	}
 	if q.From != "" {
-		if s.From, err = admin.ParseFrom("from", q.From); err != nil {
+		if s.From, err = admin.ParseFrom("from", q.From, now); err != nil {
 			return s, err
 		}
 	}
@@ -46,7 +47,7 @@ func SpecOf(q *declared.Queue) (s queuewire.Spec, err error) {
 }
 
 func declareQueue(ctx context.Context, c *admin.Client, q *declared.Queue, m declared.Mode) (o declared.Outcome, _ error) {
-	spec, err := SpecOf(q)
+	spec, err := SpecOf(q, c.Now())
 	if err != nil {
 		return o, err
 	}

@@ -89,7 +89,7 @@ func markerOf(batch *record.Header, r *record.Record) (m record.Marker, ok bool)
 
 // Activate starts the members' timers.
 func (m *GroupMachine) Activate(now time.Time, out *machine.Effects) {
-	m.logs.activated(now, out.Epoch)
+	m.logs.activated(out.Epoch)
 	m.noteTopics(now, out)
 	m.tell(m.Machine.Activate(now), out)
 }

@@ -204,7 +204,7 @@ func (m *groupMetrics) collectOffset(ch chan<- prometheus.Metric, group string, 
 	if lag == 0 {
 		show(m.lagSeconds, 0)
 	} else if oldest >= 0 {
-		show(m.lagSeconds, max(time.Since(time.UnixMilli(oldest)), 0).Seconds())
+		show(m.lagSeconds, max(m.groups.host.Now().Sub(time.UnixMilli(oldest)), 0).Seconds())
 	}
 }
 

@@ -36,7 +36,8 @@ type groupLogs struct {
 }
 
 // activated notes the leader epoch in which the coordinator begins.
-func (l *groupLogs) activated(now time.Time, epoch int32) {
+func (l *groupLogs) activated(epoch int32) {
+	now := time.Now()
 	l.waitUntil = now.Add(epochsWait)
 	if epoch >= machine.RestoredEpochs {
 		l.waitUntil = now.Add(restoredEpochsWait)

@@ -121,7 +121,7 @@ func (g *Groups) config(memory *groupMemory) group.Config {
 
 		OffsetMetadataMaxBytes: int(set.OffsetMetadataMaxBytes),
 		OffsetsRetention:       time.Duration(set.OffsetsRetentionMinutes) * time.Minute,
-		KeepOffsets:            func() bool { return g.node.Image().Hold() == cluster.HoldAll },
+		KeepOffsets:            func() bool { return g.node.Image().Hold() == cluster.HoldAll || !g.host.Clock().MayDelete() },
 		IsMirror:               func(topic string) bool { return g.node.Image().IsMirror(topic) },
 		OffsetsCheckInterval:   units.Millis(set.OffsetsRetentionCheckIntervalMillis),
 

@@ -96,6 +96,7 @@ func NewRunner[M shard.Machine](with Config, kind Kind[M]) *Runner[M] {
 	c.Shards = shard.NewSet(func(topic [16]byte, number int32, replica shard.Replica) shard.Config[M] {
 		cfg := kind.Shard()
 		cfg.Replica, cfg.MaxBatchBytes, cfg.Stalls = replica, kind.MaxBatchBytes, &c.host.Stalls
+		cfg.Clock = c.host.Clock()
 		cfg.Began = func() {
 			c.began()
 			if kind.Began != nil {

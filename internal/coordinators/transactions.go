@@ -2,6 +2,7 @@ package coordinators
 
 import (
 	"context"
+	"math"
 	"strconv"
 	"time"
 
@@ -87,10 +88,14 @@ func (t *Transactions) HandleMarkers(topic string, write func(context.Context, M
 
 func (t *Transactions) settings() transaction.Settings {
 	set := t.host.Settings().Transactions
+	idExpiration := units.Millis(int64(set.IDExpirationMillis))
+	if !t.host.Clock().MayDelete() {
+		idExpiration = math.MaxInt64
+	}
 	return transaction.Settings{
 		MaxTimeout:         units.Millis(int64(set.MaxTimeoutMillis)),
 		AbortInterval:      units.Millis(int64(set.AbortIntervalMillis)),
-		IDExpiration:       units.Millis(int64(set.IDExpirationMillis)),
+		IDExpiration:       idExpiration,
 		ExpirationInterval: units.Millis(int64(set.ExpirationIntervalMillis)),
 	}
 }

@@ -35,6 +35,7 @@ var Severities = []Severity{Problem, Warning, Risk, Note}
 const (
 	Cluster = "cluster" // what the client concludes from the responses of all nodes
 	Disk    = "disk"
+	Clock   = "clock"
 	Tiered  = "tiered_storage"
 	Mirror  = "mirror"
 	Backup  = "backup"

@@ -54,7 +54,7 @@ func (s *HTTPServer) stopAccepting(ctx context.Context) {
 		return
 	}
 	last := s.lastAccepted.Load()
-	if time.Since(time.Unix(0, last)) < time.Second && ignoreNewConnections(s.Socket) {
+	if last != nil && time.Since(*last) < time.Second && ignoreNewConnections(s.Socket) {
 		for quiet := 0; quiet < acceptPolls && wait.For(ctx, drainPoll); quiet++ {
 			if now := s.lastAccepted.Load(); now != last {
 				last = now

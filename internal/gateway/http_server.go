@@ -40,7 +40,7 @@ type HTTPServer struct {
 	server       *http.Server
 	listener     net.Listener
 	connections  atomic.Int64
-	lastAccepted atomic.Int64 // in nanoseconds since 1970
+	lastAccepted atomic.Pointer[time.Time]
 	refused      atomic.Int64 // the second in which a connection was last refused
 	open         sync.Map     // from net.Conn to *httpConn
 	strangers    Strangers
@@ -106,7 +106,7 @@ func (s *HTTPServer) countConnection(c net.Conn, state http.ConnState) {
 func (s *HTTPServer) addConnection(ctx context.Context, conn net.Conn) context.Context {
 	c := &httpConn{conn: conn, admit: sync.OnceFunc(func() { s.strangers.Remove(conn) })}
 	c.mu.since = time.Now()
-	s.lastAccepted.Store(c.mu.since.UnixNano())
+	s.lastAccepted.Store(new(c.mu.since))
 	s.open.Store(conn, c)
 	return context.WithValue(ctx, connKey{}, c)
 }

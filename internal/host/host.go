@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -41,6 +42,7 @@ type Host struct {
 	node      Node
 	fewNodes  *wire.RateLog             // clients cause its lines
 	started   atomic.Pointer[time.Time] // nil: the node may not be used yet
+	clock     atomic.Pointer[clock.Clock]
 	effective atomic.Pointer[cachedSettings]
 
 	running, ctx context.Context
@@ -54,8 +56,18 @@ func New(n Node, log *slog.Logger) *Host {
 	h := &Host{Log: log, node: n, fewNodes: wire.NewRateLog(log)}
 	h.running, h.stop = context.WithCancel(context.Background())
 	h.ctx, h.cancel = context.WithCancel(context.Background())
+	h.clock.Store(clock.Alone(log))
 	return h
 }
+
+// SetClock makes the services use the node's clock. Call it before Start. Without it they use that of a single node.
+func (h *Host) SetClock(c *clock.Clock) { h.clock.Store(c) }
+
+// Clock returns the node's source of wall-clock time. Do not keep the result of a call before Start.
+func (h *Host) Clock() *clock.Clock { return h.clock.Load() }
+
+// Now returns the node's wall-clock time.
+func (h *Host) Now() time.Time { return h.Clock().Now() }
 
 // Start says that the node may be used from now on.
 func (h *Host) Start() {

@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"crypto/rand"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -101,7 +100,7 @@ func (h *Host) placedTopic(image *cluster.Image, spec cluster.TopicSpec) (*clust
 	if err := h.formingError(image, spec.ReplicationFactor); err != nil && image.Topic(spec.Name) == nil {
 		return nil, err
 	}
-	cmd, err := cluster.NewCreateTopic(image, NewTopicID(), time.Now().UnixMilli(), spec, h.Defaults())
+	cmd, err := cluster.NewCreateTopic(image, NewTopicID(), h.Now().UnixMilli(), spec, h.Defaults())
 	if err == nil && byDefault && !spec.Internal { // an internal topic grows by itself
 		h.warnOfMissingSeeds(image, spec.Name, len(cmd.Assignment[0]))
 	}

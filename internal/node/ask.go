@@ -22,6 +22,11 @@ func (n *Node) AnswerPeers(answer func([]byte, func([]byte, error))) {
 
 // answerAsk passes a request of another node's server to this one's.
 func (n *Node) answerAsk(m *peer.Message) {
+	if len(m.Payload) > 0 && m.Payload[0] == ClockCall {
+		m.Release()
+		m.Reply(n.Clock().Response())
+		return
+	}
 	answer := n.peerAnswers.Load()
 	if answer == nil {
 		m.Release()

@@ -147,7 +147,7 @@ func (c *cleaner) choose() candidate {
 			}
 			return
 		}
-		if it.Wanted && it.before(next) {
+		if it.Wanted && it.before(next) && c.mayCompact(r) {
 			next = it
 		}
 	})
@@ -155,6 +155,13 @@ func (c *cleaner) choose() candidate {
 	c.stats.dirtiest.Set(dirtiest)
 	c.stats.failed.Set(float64(failed))
 	return next
+}
+
+// mayCompact reports false while the time is uncertain, because compaction goes by the age of records and tombstones.
+// Internal topics are exempt: they grow quickly, and nothing reads their old records.
+func (c *cleaner) mayCompact(r *localReplica) bool {
+	t := c.node.Image().TopicByID(r.topic)
+	return t != nil && t.Internal || c.node.Clock().MayDelete()
 }
 
 // clean makes a pass over one log. If that fails, it logs and counts the failure, and

@@ -267,7 +267,7 @@ func (n *Node) localQuorum(id replication.GroupID) (Quorum, error) {
 		q.Leader = -1
 	}
 	for _, m := range list {
-		member := QuorumMember{Node: m.Node, Incarnation: m.Incarnation, EndOffset: m.Offset, Contact: m.Answered, CaughtUp: m.CaughtUp, CatchUp: m.CatchUp}
+		member := QuorumMember{Node: m.Node, Incarnation: m.Incarnation, EndOffset: m.Offset, Contact: n.Clock().At(m.Answered), CaughtUp: n.Clock().At(m.CaughtUp), CatchUp: m.CatchUp}
 		if m.Voter {
 			q.Voters = append(q.Voters, member)
 		} else {

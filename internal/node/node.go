@@ -21,6 +21,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/internal/objectstore"
@@ -59,6 +60,9 @@ type Options struct {
 	Space func(dir string) (total, free int64, err error)
 
 	Now func() time.Time // nil: time.Now
+
+	// Clock lets a test set the system clock apart from Now, which also measures timeouts. If it is nil, Now is the system clock.
+	Clock *clock.Clock
 
 	// Waits is called with what the node waits for while its cluster forms. It may be nil.
 	Waits func(what string)
@@ -150,6 +154,9 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 	if opts.Logger == nil {
 		opts.Logger = slog.Default()
 	}
+	if opts.Clock == nil {
+		opts.Clock = clock.New(opts.Now, opts.Logger)
+	}
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
@@ -204,7 +211,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		AliveChanged: func(int32, bool) { n.replicaChanged() },
 		Doubted:      n.damageReported,
 		ReplicaLag:   units.Millis(settings.ReplicaLagMillis),
-		FS:           n.opts.FS, Dir: n.opts.DataDir, Syncer: n.syncer, Now: n.opts.Now,
+		FS:           n.opts.FS, Dir: n.opts.DataDir, Syncer: n.syncer, Now: n.opts.Now, Clock: n.Clock(),
 		Logger: n.opts.Logger, Registerer: n.opts.Registerer, Reserve: n.disks,
 	})
 	if err != nil {
@@ -234,6 +241,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.holdCopy(ctx); err != nil {
 		return err
 	}
+	n.startClock(ctx)
 	n.openTiering(settings.Tiering)
 	n.removeOrphans()
 	n.reconcile(ctx)
@@ -298,7 +306,7 @@ func (n *Node) register(ctx context.Context) error {
 		return nil // the others need its vote to go on without it
 	}
 	if image.ClusterID() == "" {
-		cmd := &cluster.BootstrapCluster{ClusterID: newClusterID(), FeatureLevel: n.maxLevel(), TimeMs: n.opts.Now().UnixMilli()}
+		cmd := &cluster.BootstrapCluster{ClusterID: newClusterID(), FeatureLevel: n.maxLevel(), TimeMs: n.Clock().Now().UnixMilli()}
 		if _, err := n.Propose(ctx, cmd); err != nil && n.machine.Image().ClusterID() != cmd.ClusterID {
 			return fmt.Errorf("name the cluster: %w", err) // an earlier attempt may have succeeded
 		}

@@ -132,6 +132,7 @@ func (n *Node) startMesh() error {
 		Up: func(node int32, incarnation uint64) {
 			n.raft.PeerUp(node, incarnation)
 			n.tellStart(node)
+			n.Clock().CompareSoon() // this machine may have been paused, with both of its clocks
 		},
 		Down:    func(node int32, refused bool) { n.raft.PeerDown(node, refused) },
 		Refused: n.refusedBy,

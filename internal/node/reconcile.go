@@ -395,7 +395,11 @@ func (n *Node) runHousekeeping(ctx context.Context) {
 			n.retain()
 			retention.Reset(n.retentionInterval())
 		case <-expiry.C:
-			n.eachReplica(func(r *localReplica) { r.part.ExpireProducers() })
+			n.eachReplica(func(r *localReplica) {
+				if n.Clock().MayDelete() {
+					r.part.ExpireProducers()
+				}
+			})
 		case <-retry.C:
 			n.notify()
 			n.tellFull()
@@ -468,6 +472,10 @@ func (n *Node) retain() {
 	n.refreshRetainer()
 	n.eachReplica(func(r *localReplica) {
 		from := n.keepFrom(r)
+		postponed := !n.Clock().MayDelete()
+		if postponed { // retention by size does not depend on the clock, and protects the disk
+			from = min(from, r.part.RetainedUnder(-1, r.part.Config().RetentionBytes))
+		}
 		kept, err := r.part.RetainFrom(from)
 		if err != nil {
 			n.opts.Logger.Warn("retention failed; it will be tried again", "dir", r.dir, "error", err)
@@ -476,7 +484,7 @@ func (n *Node) retain() {
 			allowed, _ := r.part.CleanableBelow(from)
 			kept = max(kept, all.DirtyBytes-allowed.DirtyBytes)
 		}
-		if keep := n.retainer.Load(); keep != nil {
+		if keep := n.retainer.Load(); keep != nil && !postponed {
 			(*keep).Spared(r.topic, r.number, kept)
 		}
 	})

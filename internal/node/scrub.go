@@ -136,7 +136,7 @@ func (n *Node) damageReported(id replication.GroupID) {
 	if r == nil || r.group == nil || r.damaged.Load() != nil {
 		return
 	}
-	now, last := n.opts.Now().UnixNano(), r.reported.Load()
+	now, last := n.Clock().Now().UnixNano(), r.reported.Load()
 	if last != 0 && now-last < int64(recheckInterval) || !r.reported.CompareAndSwap(last, now) {
 		return
 	}

@@ -45,7 +45,7 @@ func (n *Node) openTiering(settings configs.TieringSettings) {
 		TieringSettings: settings, Store: n.opts.Store, ClusterID: n.ClusterID(), NodeID: n.opts.NodeID, Nodes: n.registeredIDs, Token: n.storeToken,
 		Use: func() tier.Use { return StoreUseOf(n.Image(), n.ClusterID()) }, NoteMark: n.noteStoreMark,
 		EachReplica: func(visit func(*tier.Replica)) { n.eachReplica(func(r *localReplica) { visit(r.tier) }) },
-		FS:          n.files, CacheDir: filepath.Join(n.opts.DataDir, downloadsDir), Spare: n.disks.Spare, Now: n.opts.Now, Logger: n.opts.Logger,
+		FS:          n.files, CacheDir: filepath.Join(n.opts.DataDir, downloadsDir), Spare: n.disks.Spare, Clock: n.Clock(), Logger: n.opts.Logger,
 	})
 	if n.opts.Registerer != nil {
 		n.opts.Registerer.MustRegister(tieringCollector{n})

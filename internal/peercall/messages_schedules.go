@@ -1,9 +1,11 @@
 package peercall
 
+import "github.com/fanfold/fanfold/internal/node"
+
 // The calls for schedules.
 const (
 	Schedule LeaderCall[ScheduleRequest, ResultAnswer] = 230
-	Clock    Call                                      = 231 // the node's time
+	Clock    Call                                      = node.ClockCall // package node responds to it
 )
 
 // ScheduleRequest asks for the status of a schedule, whose name is in the place of the key's group.

@@ -196,9 +196,9 @@ func (l *limiters) submit(to *shard.Shard[*limiter.Machine], r limiterRequest, t
 	to.Submit(shard.Request[*limiter.Machine]{Token: t, Step: func(m *limiter.Machine, _ time.Time, out *machine.Effects) {
 		switch r := r.(type) {
 		case *limiter.Request:
-			m.Ask(l.srv.Hub.Now(), t, r, out)
+			m.Ask(l.srv.Hub.Wall(), t, r, out)
 		case *limiter.Claims:
-			m.Claim(l.srv.Hub.Now(), t, r, out)
+			m.Claim(l.srv.Hub.Wall(), t, r, out)
 		}
 	}})
 }

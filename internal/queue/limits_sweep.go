@@ -78,7 +78,7 @@ func (s *sweep) run(ctx context.Context) {
 		return units.Millis(s.srv.configOf(share.Key{Group: s.group, Topic: topic}).DedupMillis)
 	}
 	chores, _ := s.step(ctx, func(m *limiter.Machine, t machine.Token, out *machine.Effects) {
-		m.Sweep(s.srv.Hub.Now(), t, s.group, limits, windowOf, out)
+		m.Sweep(s.srv.Hub.Wall(), t, s.group, limits, windowOf, out)
 	}).(limiter.Chores)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -88,12 +88,15 @@ func (s *sweep) run(ctx context.Context) {
 				return
 			}
 			s.step(ctx, func(m *limiter.Machine, t machine.Token, out *machine.Effects) {
-				m.Release(s.srv.Hub.Now(), t, s.group, who, out)
+				m.Release(s.srv.Hub.Wall(), t, s.group, who, out)
 			})
 		})
 	}
 	for _, topic := range chores.OldIDs {
-		began, window := s.srv.Hub.Now(), windowOf(topic)
+		began, window := s.srv.Hub.Wall(), windowOf(topic)
+		if !s.srv.host.Clock().MayDelete() {
+			return
+		}
 		for more := window == 0 || s.allClaimed(ctx, topic); more; {
 			more, _ = s.step(ctx, func(m *limiter.Machine, t machine.Token, out *machine.Effects) {
 				m.Forget(t, s.group, topic, began, window, out)

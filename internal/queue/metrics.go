@@ -2,7 +2,6 @@ package queue
 
 import (
 	"strconv"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -114,7 +113,7 @@ func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string,
 	if s.Duplicates > 0 {
 		ch <- prometheus.MustNewConstMetric(m.duplicates, prometheus.CounterValue, float64(s.Duplicates), group, topic)
 	}
-	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(time.Now()).Seconds(), group, topic)
+	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(m.srv.host.Now()).Seconds(), group, topic)
 	ch <- prometheus.MustNewConstMetric(m.delivered, prometheus.CounterValue, float64(s.Delivered), group, topic)
 	for how, n := range map[string]int64{
 		"accepted": s.Accepted, "released": s.Released, "rejected": s.Rejected, "timed out": s.TimedOut, "member left": s.Left,

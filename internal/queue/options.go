@@ -206,9 +206,12 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 // Rules says how a share partition treats records.
 func (s *Service) Rules(k share.Key) share.Config {
 	c := s.configOf(k)
-	rules := rulesOf(&c, holdsExpiry(s.node.Image(), queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}))
+	image := s.node.Image()
+	q := queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}
+	rules := rulesOf(&c, holdsExpiry(image, q))
+	rules.Expiry.Delivers = rules.Expiry.On() && IsDelayQueue(catalog.LookUp(image, q))
 	// A queue that has just been deleted has the default configs. Its waiting workers must not get the delayed jobs.
-	rules.EndDelays = !c.Delays && s.node.Image().Queue(cluster.QueueKey{Topic: s.topicName(k.Topic), Group: k.Group}) != nil
+	rules.EndDelays = !c.Delays && image.Queue(cluster.QueueKey{Topic: q.Topic, Group: q.Group}) != nil
 	rules.BehindAfter = s.behindAfter(k)
 	rules.RecordsAttempts = s.RecordsAttempts()
 	return rules

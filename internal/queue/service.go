@@ -103,6 +103,7 @@ func New(cfg Config) *Service {
 	s.DeadLetters = deadletter.New(s.host, s.node, s.peers, s.configOf)
 	s.Hub = sharehub.New(sharehub.Config{
 		Replicated: s.stateIsReplicated,
+		Clock:      s.host.Clock,
 		Store:      s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
 		Rules: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
 		DeadLetters: s.DeadLetters, Limiter: s.limiters, Stalls: s.Clock(), CheckRetention: s.Retention.CheckDelay, KeptLocal: s.Retention.KeptLocal,
@@ -154,6 +155,7 @@ func (s *Service) Start() {
 	s.node.SetLeases(s.Hub)
 	s.node.SetRetainer(s.Retention)
 	s.host.Go(s.runWake)
+	s.host.Go(func() { s.Hub.FollowClock(s.host.UntilStop()) })
 	s.host.Go(s.Retention.Run)
 	s.host.Go(s.runRegister)
 	s.host.Go(s.Adviser.Run)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/machine"
@@ -95,7 +94,7 @@ func (s *Service) Begin(ctx context.Context, k share.Key, l sharehub.Log, member
 		return l.LogStartOffset(), nil
 	}
 	if r, ok := l.(node.Replica); ok && config.RecentMillis > 0 {
-		offset, err := offsetAt(ctx, r, queuewire.Position{Kind: queuewire.AtTime, N: time.Now().UnixMilli() - config.RecentMillis})
+		offset, err := offsetAt(ctx, r, queuewire.Position{Kind: queuewire.AtTime, N: s.host.Now().UnixMilli() - config.RecentMillis})
 		return min(offset, end), err
 	}
 	return end, nil
@@ -161,7 +160,7 @@ func (s *Service) CheckStates() {
 				if t := image.TopicByID(k.Topic); t == nil {
 					orphans = append(orphans, k)
 				} else if image.QueuesComplete() && image.Queue(cluster.QueueKey{Topic: t.Name, Group: k.Group}) == nil {
-					if removal, abandoned := m.Abandoned(k, time.Now().Add(-AdminWait)); abandoned {
+					if removal, abandoned := m.Abandoned(k, s.host.Now().Add(-AdminWait)); abandoned {
 						removals = append(removals, removal)
 					} else {
 						strays = append(strays, k)

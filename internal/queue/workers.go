@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -105,7 +106,7 @@ func (s *Service) reportWorkers(req workersRequest) map[int]register.Report {
 	reports := map[int]register.Report{}
 	for i, name := range req.Queues {
 		q := register.Queue{Topic: [16]byte(name), Group: string(name[16:])}
-		r := s.Register.Report(q)
+		r := s.Register.Report(q, s.WallClock())
 		s.addHeld(&r, q)
 		if consumers := s.consumers.Load(); consumers != nil {
 			r.Workers = append(r.Workers, (*consumers)(q, req.Partition)...)
@@ -140,6 +141,9 @@ func (s *Service) HearsMajority() bool { return s.node.HearsMajority() }
 
 // Clock returns the clock that stands still with the process.
 func (s *Service) Clock() *stall.Clock { return &s.host.Stalls }
+
+// WallClock returns the node's source of wall-clock time.
+func (s *Service) WallClock() *clock.Clock { return s.host.Clock() }
 
 // runRegister follows which nodes are heard from, and forgets workers that have left.
 func (s *Service) runRegister() {

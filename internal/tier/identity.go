@@ -141,7 +141,7 @@ func (s *Service) MarkAsNew(ctx context.Context) (mark string, _ error) {
 	if lost == 0 && !errors.Is(err, errOtherStore) {
 		return "", err
 	}
-	mark = fmt.Sprint(newMarkPrefix, s.cfg.Now().UnixMilli())
+	mark = fmt.Sprint(newMarkPrefix, s.cfg.Clock.Now().UnixMilli())
 	return mark, s.store.Put(ctx, s.marksDir()+"/"+mark, markData)
 }
 

@@ -167,7 +167,7 @@ func (r *Replica) Status() *tierwire.Status {
 		s.BacklogBytes += int64(waiting * float64(due.Bytes))
 	}
 	if since := r.backlogSince.Load(); since != 0 && len(p.due) > 0 {
-		s.BacklogMillis = max(0, r.cfg.Now().UnixMilli()-since)
+		s.BacklogMillis = max(0, r.cfg.Clock.Now().UnixMilli()-since)
 	}
 	return s
 }
@@ -189,7 +189,7 @@ func (r *Replica) plan(policy Policy, m *manifest.Manifest) plan {
 	start := r.Part.LocalStartOffset()
 	segments := slices.DeleteFunc(r.Part.Log().Segments(), func(s log.SegmentInfo) bool { return s.EndOffset <= start })
 	for i, s := range segments {
-		if s.MaxTimestamp > r.cfg.Now().UnixMilli() { // one such record would keep all later ones on the disk
+		if s.MaxTimestamp > r.cfg.Clock.Now().UnixMilli() { // one such record would keep all later ones on the disk
 			segments[i].MaxTimestamp = s.Modified.UnixMilli()
 		}
 	}

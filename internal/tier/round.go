@@ -63,7 +63,7 @@ func (k *round) commit(ctx context.Context, next *manifest.Manifest) error {
 }
 
 func (k *round) garbage(ref manifest.Ref, after time.Duration) manifest.Garbage {
-	return manifest.Garbage{Ref: ref, Due: k.cfg.Now().Add(after).UnixMilli()}
+	return manifest.Garbage{Ref: ref, Due: k.cfg.Clock.Now().Add(after).UnixMilli()}
 }
 
 // announce comes before anything is written.
@@ -177,7 +177,7 @@ func (k *round) collect(ctx context.Context, m *manifest.Manifest) error {
 	next, tree := m.Next(), -1
 	next.Garbage = nil
 	for _, g := range m.Garbage {
-		due := g.Due <= k.cfg.Now().UnixMilli()
+		due := g.Due <= k.cfg.Clock.Now().UnixMilli() && k.cfg.Clock.MayDelete()
 		if due && g.Level <= 1 {
 			if err := k.store.DeleteAll(ctx, k.placeOf(m).dir(g.Dir)); err != nil {
 				return err

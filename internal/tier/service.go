@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/internal/vfs"
@@ -42,7 +43,7 @@ type Config struct {
 	FS          vfs.FS
 	CacheDir    string       // it is emptied at the start
 	Spare       func() int64 // how many more bytes its disk has for downloads
-	Now         func() time.Time
+	Clock       *clock.Clock
 	Logger      *slog.Logger
 }
 

@@ -100,7 +100,7 @@ func (k *round) beginRun(ctx context.Context, m *manifest.Manifest) error {
 		k.backlogSince.Store(0)
 		return nil
 	}
-	k.backlogSince.CompareAndSwap(0, k.cfg.Now().UnixMilli())
+	k.backlogSince.CompareAndSwap(0, k.cfg.Clock.Now().UnixMilli())
 	r := &run{epoch: k.epoch, dir: rand.Uint64() | 1, from: p.from, end: p.due[0].EndOffset}
 	if roots := m.Foldable(); roots != nil {
 		r.folds, r.from = true, roots[0].From
@@ -192,7 +192,7 @@ func (k *round) describe(dir uint64, from, end int64, data []byte) (manifest.Ref
 	})
 	ref.Newest = ref.MaxTime
 	if ref.MaxTime < 0 {
-		ref.Newest = k.cfg.Now().UnixMilli()
+		ref.Newest = k.cfg.Clock.Now().UnixMilli()
 	}
 	return ref, err
 }

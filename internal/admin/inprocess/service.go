@@ -60,6 +60,7 @@ func (s *Service) connect(ctx context.Context, c queueapi.Caller, decoder *queue
 		Brokers: []string{queue.ThisNode}, Timeout: queueapi.ManageWithin / 2, Version: "gateway", Address: s.addressOf,
 		Calls:  func(ctx context.Context, call queuewire.Call) *queuewire.Answer { return s.answer(ctx, c, call) },
 		Decode: decoder.Decode,
+		Now:    s.api.Now,
 		Dial:   func(_ context.Context, _, address string) (net.Conn, error) { return s.gate.Dial(c, address) },
 	}, append([]kgo.Opt{kgo.ClientID(c.Listener), kgo.DisableClientMetrics()}, opts...)...)
 	return client, classify(err, queueapi.Unavailable)

@@ -38,7 +38,7 @@ type Server struct {
 	base    tls.Config
 	log     *slog.Logger
 	current atomic.Pointer[tls.Config]
-	looked  atomic.Int64 // when somebody last looked at the files, in nanoseconds
+	looked  atomic.Pointer[time.Time] // when somebody last looked at the files
 
 	mu struct {
 		sync.Mutex
@@ -64,14 +64,14 @@ func Load(source Source, base *tls.Config, log *slog.Logger) (*Server, error) {
 		return nil, err
 	}
 	s.current.Store(config)
-	s.looked.Store(time.Now().UnixNano())
+	s.looked.Store(new(time.Now()))
 	return s, nil
 }
 
 // Config returns the configuration for a new connection.
 func (s *Server) Config() *tls.Config {
-	now, last := time.Now().UnixNano(), s.looked.Load()
-	if now-last >= int64(lookEvery) && s.looked.CompareAndSwap(last, now) {
+	last := s.looked.Load()
+	if time.Since(*last) >= lookEvery && s.looked.CompareAndSwap(last, new(time.Now())) {
 		s.refresh()
 	}
 	return s.current.Load()

@@ -19,7 +19,7 @@ import (
 func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 func shown(s *Server) string {
-	s.looked.Store(0) // as if a second had passed
+	s.looked.Store(new(time.Time)) // as if a second had passed
 	return s.Config().Certificates[0].Leaf.Subject.CommonName
 }
 

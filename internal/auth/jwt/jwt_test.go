@@ -225,7 +225,7 @@ func TestSourceFollowsItsProvider(t *testing.T) {
 		done := make(chan struct{})
 		go func() { defer close(done); s.Run(ctx) }()
 		verify := func(p *provider) error {
-			_, err := s.Verify(sign(t, p.ec, "ES384", "e", good(time.Now())), rules)
+			_, err := s.Verify(sign(t, p.ec, "ES384", "e", good(time.Now())), rules, time.Now())
 			return err
 		}
 		synctest.Wait()

@@ -155,11 +155,11 @@ func (s *Source) fetch(ctx context.Context) ([]byte, error) {
 
 // Verify checks a token by the keys. If it is signed by an unknown one, the keys are read again
 // soon.
-func (s *Source) Verify(token string, rules Rules) (Token, error) {
+func (s *Source) Verify(token string, rules Rules, now time.Time) (Token, error) {
 	if err := s.Ready(); err != nil {
 		return Token{}, err
 	}
-	t, err := s.keys.Load().Verify(token, rules, time.Now())
+	t, err := s.keys.Load().Verify(token, rules, now)
 	if errors.Is(err, errSignature) {
 		select {
 		case s.unknown <- struct{}{}:

@@ -28,5 +28,5 @@ func (s *Service) Findings() []finding.Finding {
 func (s *Service) backupAge() (_ time.Duration, exists bool) {
 	last, _ := s.node.Image().Definition(lastKey)
 	millis, err := strconv.ParseInt(last.Value, 10, 64)
-	return max(0, time.Since(time.UnixMilli(millis))), err == nil
+	return max(0, s.host.Now().Sub(time.UnixMilli(millis))), err == nil
 }

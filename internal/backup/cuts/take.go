@@ -36,7 +36,7 @@ func (s *Service) take(ctx context.Context, pause time.Duration, partial bool) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
-	cut := backupwire.Cut{ID: rand.Uint64(), Time: time.Now()}
+	cut := backupwire.Cut{ID: rand.Uint64(), Time: s.host.Now()}
 	if err := s.agree(ctx, &cut, alive, pause, partial); err != nil {
 		_, _ = s.askAll(ctx, alive, step{kind: stepEnd, cut: cut.ID}) // it is sent even if ctx has ended; a lease does the rest
 		return backupwire.Cut{}, protocol.Errorf(kerr.LeaderNotAvailable, "%v", err)
@@ -65,7 +65,7 @@ func (s *Service) agree(ctx context.Context, cut *backupwire.Cut, alive []int32,
 	if err != nil {
 		return err
 	}
-	cut.Held = time.Since(cut.Time)
+	cut.Held = s.host.Now().Sub(cut.Time)
 	for _, id := range missing {
 		switch t := image.TopicByID(id.Topic); {
 		case isEmpty(t.Partitions[id.Partition], id, unwritten):

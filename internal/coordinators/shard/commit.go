@@ -186,7 +186,7 @@ func (s *core) send(b *batch) {
 		s.cfg.Replica.(Transactional).EndTransaction(s.mu.epoch, m.Marker, m.Version, 0, b)
 		return
 	}
-	data, err := b.encode(time.Now().UnixMilli())
+	data, err := b.encode(s.cfg.Clock.Now().UnixMilli())
 	if err != nil {
 		b.Produced(0, partition.ProduceResult{Err: err})
 		return
@@ -240,7 +240,7 @@ func (s *core) finish() {
 		switch {
 		case r.Err != nil:
 			if errors.Is(r.Err, kerr.NotLeaderForPartition) {
-				s.mu.pausedUntil = time.Now().Add(steppingDownPause)
+				s.mu.pausedUntil = s.now().Add(steppingDownPause)
 			}
 			s.abandon(fmt.Sprintf("a batch was not committed: %v", r.Err), refusalOf(r.Err))
 			return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -40,6 +41,7 @@ type core struct {
 		armed    time.Time     // when timer runs out
 		halted   time.Time     // since when the log refuses writes; zero: it accepts them
 		stalled  time.Duration // the sum of the stalls that halt has seen
+		clock    *clock.State  // the state of the clock that the times here and in the machine refer to
 
 		pausedUntil time.Time // see steppingDownPause
 	}
@@ -57,9 +59,31 @@ func (w waker) Advanced(int) {
 }
 
 func newCore(cfg Config[Machine]) *core {
+	if cfg.Clock == nil {
+		cfg.Clock = clock.Alone(cfg.Logger)
+	}
 	s := &core{cfg: cfg, wake: make(waker, 1)}
+	s.mu.clock = cfg.Clock.State()
 	s.reset()
 	return s
+}
+
+// now returns the node's time. A machine uses one time for timestamps and timeouts, so if the clock was stepped,
+// now moves all deadlines by the same amount. Otherwise a step would end every session. The caller holds mu.
+func (s *core) now() time.Time {
+	state := s.cfg.Clock.State()
+	if step := state.Since(s.mu.clock); step != 0 {
+		for _, t := range []*time.Time{&s.mu.armed, &s.mu.halted, &s.mu.pausedUntil} {
+			if !t.IsZero() {
+				*t = t.Add(step)
+			}
+		}
+		if s.mu.active {
+			s.mu.machine.Delay(step)
+		}
+	}
+	s.mu.clock = state
+	return state.At(time.Now())
 }
 
 // reset begins again with an empty machine. The caller holds mu, or nobody else has the
@@ -106,7 +130,8 @@ func (s *core) turn(ctx context.Context) {
 		s.mu.broken = err != nil
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn(s.cfg.Holds+" cannot be read; trying again", "offset", s.mu.next, "error", err)
-			s.arm(time.Now(), time.Now().Add(time.Second))
+			now := s.now()
+			s.arm(now, now.Add(time.Second))
 		}
 		s.mu.Unlock()
 	}

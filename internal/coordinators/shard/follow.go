@@ -3,7 +3,6 @@ package shard
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -26,7 +25,7 @@ func (s *core) follow(ctx context.Context) error {
 		s.mu.next = max(s.mu.next, start)
 		next := s.mu.next
 		if next >= replica.HighWatermark() {
-			switch now := time.Now(); {
+			switch now := s.now(); {
 			case !serving:
 			case epoch == s.mu.epoch && now.Before(s.mu.pausedUntil):
 				s.arm(now, s.mu.pausedUntil)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/machine"
 	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/partition"
@@ -83,6 +84,8 @@ type Config[M Machine] struct {
 	Began func()
 	// Stalls has the time in which the process stood still. It may be nil.
 	Stalls *stall.Clock
+	// Clock has the time of the machine's steps. nil means the system clock.
+	Clock *clock.Clock
 
 	// Call begins what the machine asked for with Effects.Call. It may be nil if the
 	// machine never does that.
@@ -107,7 +110,7 @@ func New[M Machine](cfg Config[M]) *Shard[M] {
 	// The fields have no names here, so that the compiler notices a new one.
 	return &Shard[M]{newCore(Config[Machine]{
 		cfg.Replica, newMachine, cfg.MaxBatchBytes, cfg.Confirm, cfg.Damaged, cfg.Began,
-		cfg.Stalls, cfg.Call, cfg.Batches, cfg.Records, cfg.Holds, cfg.Logger,
+		cfg.Stalls, cfg.Clock, cfg.Call, cfg.Batches, cfg.Records, cfg.Holds, cfg.Logger,
 	})}
 }
 

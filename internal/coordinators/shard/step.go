@@ -43,7 +43,7 @@ func (s *Shard[M]) Submit(r Request[M]) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := time.Now()
+	now := c.now()
 	err := c.notLeading()
 	if err == nil && r.Read == nil {
 		err = c.noStep(now, r.Urgent, r.Halted)
@@ -105,7 +105,7 @@ func (s *core) park(t machine.Token) {
 func (s *core) lead(epoch int32) {
 	s.mu.leads, s.mu.epoch = true, epoch
 	s.cfg.Logger.Debug("coordinator begins", "epoch", epoch, "offset", s.mu.next)
-	_ = s.halt(time.Now())
+	_ = s.halt(s.now())
 	if s.cfg.Began != nil {
 		s.cfg.Began()
 	}
@@ -131,7 +131,7 @@ func (s *core) halt(now time.Time) error {
 	halted := s.mu.halted
 	if s.cfg.Stalls != nil {
 		before := s.mu.stalled
-		if s.mu.stalled = max(before, s.cfg.Stalls.Total(now)); s.mu.stalled > before && halted.IsZero() {
+		if s.mu.stalled = max(before, s.cfg.Stalls.Total(time.Now())); s.mu.stalled > before && halted.IsZero() {
 			halted = now.Add(before - s.mu.stalled)
 		}
 	}
@@ -153,7 +153,7 @@ func (s *core) tick() {
 	if !s.mu.leads {
 		return
 	}
-	now := time.Now()
+	now := s.now()
 	if s.halt(now) != nil {
 		return
 	}

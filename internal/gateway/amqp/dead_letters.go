@@ -36,7 +36,7 @@ func (g *Gateway) giveUp(from *Queue, m *message.Message, reason string) {
 	var to []*Queue
 	var p *post
 	if r := from.Rules; r.DeadExchange != nil {
-		p, to = g.deadLetter(from.VirtualHost, m, message.Death{Queue: from.Name, Reason: reason, Time: time.Now(), Exchange: *r.DeadExchange, Key: r.DeadKey})
+		p, to = g.deadLetter(from.VirtualHost, m, message.Death{Queue: from.Name, Reason: reason, Time: g.queues.Now(), Exchange: *r.DeadExchange, Key: r.DeadKey})
 	}
 	if len(to) == 0 {
 		g.metrics.dropped.Add(1)
@@ -199,7 +199,7 @@ func (g *Gateway) deathIn(name string, source queueapi.Queue) (virtualHost strin
 	if e.Works() {
 		from = inAMQP(e.FullName())
 	}
-	d = message.Death{Queue: from.Name, Reason: message.Rejected, Time: time.Now()}
+	d = message.Death{Queue: from.Name, Reason: message.Rejected, Time: g.queues.Now()}
 	if q := v.Queue(from); q != nil && q.Rules.DeadExchange != nil && deadLetterNeed(q).Topic == name {
 		d.Exchange, d.Key = *q.Rules.DeadExchange, q.Rules.DeadKey
 		return from.VirtualHost, d, nil

@@ -383,7 +383,7 @@ func (f *feed) noteDelivered(place queueapi.Place, h hold, noAck bool, now time.
 		f.toSettle(place, queueapi.Ack)
 		return
 	}
-	h.since = now.UnixMilli()
+	h.since = f.g.queues.WallClock().At(now).UnixMilli()
 	h.by.begin(now, h.tag)
 	f.mu.held[place], f.mu.renewAt = h, earliest(f.mu.renewAt, h.confirmed.Add(renewEvery))
 }

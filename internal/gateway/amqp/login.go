@@ -79,7 +79,7 @@ func (c *conn) login() error {
 		return err
 	}
 	c.virtualHost = virtualHost
-	c.since = time.Now()
+	c.since = c.g.queues.Now()
 	c.send(c.begin(0, frame.ConnectionOpenOk).Short(""))
 	return nil
 }

@@ -37,7 +37,7 @@ func (ch *channel) addStreamConsumer(k *consumer, arguments Table) error {
 	case g.streamConsumers.Load() >= maxStreamConsumers:
 		return errorf(ResourceError, "this node has %d consumers of streams, which is the limit; connect to another node", maxStreamConsumers)
 	}
-	from, ok := streamPosition(arguments[streamOffset])
+	from, ok := streamPosition(arguments[streamOffset], ch.c.g.queues.Now())
 	if !ok {
 		return errorf(PreconditionFailed, "invalid arg '%s' for %s: it must be first, last, next, an offset, a timestamp, or an age such as 7D", streamOffset, q)
 	}
@@ -57,7 +57,7 @@ func (ch *channel) addStreamConsumer(k *consumer, arguments Table) error {
 	return nil
 }
 
-func streamPosition(argument any) (_ queuewire.Position, ok bool) {
+func streamPosition(argument any, now time.Time) (_ queuewire.Position, ok bool) {
 	switch value := argument.(type) {
 	case nil:
 		return queuewire.Position{Kind: queuewire.AtEnd}, true
@@ -68,7 +68,7 @@ func streamPosition(argument any) (_ queuewire.Position, ok bool) {
 			return at, true
 		}
 		age, ok := route.ParseAge(value)
-		return queuewire.Position{Kind: queuewire.AtTime, N: time.Now().UnixMilli() - age}, ok
+		return queuewire.Position{Kind: queuewire.AtTime, N: now.UnixMilli() - age}, ok
 	}
 	offset, ok := frame.Integer(argument)
 	return queuewire.Position{Kind: queuewire.AtOffset, N: offset}, ok

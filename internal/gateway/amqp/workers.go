@@ -85,7 +85,7 @@ func (w *worker) describe(now time.Time) *queueapi.Worker {
 	ch, c := w.channel, w.channel.c
 	d := &queueapi.Worker{
 		ID: "amqp-" + strconv.FormatUint(w.id, 36), Protocol: queuewire.AMQP, User: c.caller.Principal.Name, Address: c.caller.Address.String(),
-		Name: c.name, Channel: ch.id, Prefetch: 1, Since: w.since.UnixMilli(), Held: w.held, Finished: w.finished,
+		Name: c.name, Channel: ch.id, Prefetch: 1, Since: c.g.queues.WallClock().At(w.since).UnixMilli(), Held: w.held, Finished: w.finished,
 		FirstJobs: w.firsts, FirstSeconds: w.firstsHeld.Seconds(),
 	}
 	if d.Parked = w.parked; w.isBusy() {
@@ -94,7 +94,7 @@ func (w *worker) describe(now time.Time) *queueapi.Worker {
 	d.BusySeconds = w.busy.Seconds() + d.RunningSeconds
 	k := w.consumer
 	if k == nil {
-		d.LastSeen, d.AutoAck = w.asked.UnixMilli(), w.noAck
+		d.LastSeen, d.AutoAck = c.g.queues.WallClock().At(w.asked).UnixMilli(), w.noAck
 		return d
 	}
 	c.mu.Lock()

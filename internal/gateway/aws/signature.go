@@ -2,7 +2,6 @@ package aws
 
 import (
 	"net/http"
-	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/sigv4"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -27,7 +26,7 @@ func AccessKeys(queues *queueapi.Service) Verify {
 			return from, region, SignatureDoesNotMatch.Errorf("Credential should be scoped to correct service: 'sqs', 'sns' or 'sts'.")
 		}
 		c, err := queues.LoginAccessKey(from, s.KeyID, func(secret string) error {
-			if wrong = s.Check(r, body, secret, time.Now()); wrong != nil {
+			if wrong = s.Check(r, body, secret, queues.Now()); wrong != nil {
 				return wrong
 			}
 			return nil

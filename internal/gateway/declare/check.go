@@ -27,7 +27,8 @@ func CheckFile(ctx context.Context, w *declared.Wanted, node *configs.Settings) 
 func checkThing(ctx context.Context, thing declared.Thing, node *configs.Settings) error {
 	if s, ok := thing.(*declared.Schedule); ok && !s.Absent {
 		call, err := scheduleCall(s)
-		return cmp.Or(err, queueapi.CheckSchedule(&call, time.Now()))
+		now := time.UnixMilli(time.Now().UnixMilli()) // there is no node yet, and nothing is stored
+		return cmp.Or(err, queueapi.CheckSchedule(&call, now))
 	}
 	return apply.CheckThing(ctx, thing, node)
 }

@@ -79,7 +79,7 @@ func argumentsBeyond(q *declared.AMQPQueue, has amqp.Table) string {
 
 // namedBy returns the configs that an entry decides.
 func (s *Service) namedBy(q *declared.Queue) map[string]string {
-	spec, err := apply.SpecOf(q)
+	spec, err := apply.SpecOf(q, s.Queues.Now())
 	if err != nil {
 		return nil
 	}

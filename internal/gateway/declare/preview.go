@@ -206,7 +206,7 @@ func (f *future) grow(name string, partitions int32) (err error) {
 }
 
 func (f *future) queue(ctx context.Context, q *declared.Queue) error {
-	spec, err := apply.SpecOf(q)
+	spec, err := apply.SpecOf(q, f.Queues.Now())
 	if err = cmp.Or(err, f.grow(q.Name, q.Partitions)); err != nil || f.defs.Topic(q.Name) == nil {
 		return err
 	}

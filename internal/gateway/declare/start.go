@@ -41,7 +41,7 @@ func (s *Service) remember(ctx context.Context, c queueapi.Caller, hash string) 
 		return nil
 	}
 	_, err := s.Queues.Define(ctx, c, []queueapi.Need{alterCluster},
-		queueapi.Change{Key: appliedPrefix + hash, Value: time.Now().UTC().Format(time.RFC3339)}, queueapi.Change{Key: lastKey, Value: hash})
+		queueapi.Change{Key: appliedPrefix + hash, Value: s.Queues.Now().UTC().Format(time.RFC3339)}, queueapi.Change{Key: lastKey, Value: hash})
 	return err
 }
 

@@ -105,7 +105,7 @@ func (r *request) parseSpec() (queuewire.Spec, error) {
 		s.DeadLetters, s.NoDeadLetters = *body.DeadLetters, *body.DeadLetters == ""
 	}
 	if body.From != nil {
-		if s.From, err = admin.ParseFrom("from", *body.From); err != nil {
+		if s.From, err = admin.ParseFrom("from", *body.From, r.queues.Now()); err != nil {
 			r.fail("%.300s", err.Error())
 		}
 	}

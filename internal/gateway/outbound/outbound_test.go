@@ -131,7 +131,7 @@ func TestNoRedirectAndNoProxy(t *testing.T) {
 
 func TestRetryAfterInSeconds(t *testing.T) {
 	for text, want := range map[string]time.Duration{"2": 2 * time.Second, "1.5": 1500 * time.Millisecond, "1e999": time.Hour, "-1": 0, "NaN": 0, "soon": 0} {
-		if got := (Answer{Header: http.Header{"Retry-After": {text}}}).RetryAfter(); got != want {
+		if got := (Answer{Header: http.Header{"Retry-After": {text}}}).RetryAfter(time.Now()); got != want {
 			t.Errorf("%s: %v; want %v", text, got, want)
 		}
 	}

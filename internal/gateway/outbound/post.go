@@ -37,7 +37,7 @@ type Answer struct {
 }
 
 // RetryAfter returns how long the endpoint asks to wait, up to an hour, or 0.
-func (a Answer) RetryAfter() time.Duration {
+func (a Answer) RetryAfter(now time.Time) time.Duration {
 	text := a.Header.Get("Retry-After")
 	if text == "" {
 		return 0
@@ -47,7 +47,7 @@ func (a Answer) RetryAfter() time.Duration {
 		return time.Duration(min(seconds, mostRetryAfter.Seconds()) * float64(time.Second))
 	}
 	at, _ := http.ParseTime(text) // the zero time is in the past
-	return min(max(time.Until(at), 0), mostRetryAfter)
+	return min(max(at.Sub(now), 0), mostRetryAfter)
 }
 
 // transport by itself follows no redirect, and has no proxy unless it is given one.

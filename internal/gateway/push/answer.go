@@ -22,7 +22,7 @@ const (
 )
 
 // judge returns what an answer means, and says it in words.
-func judge(a outbound.Answer, err error) (r Result, text string) {
+func judge(a outbound.Answer, err error, now time.Time) (r Result, text string) {
 	text = strings.TrimSpace(fmt.Sprint(a.Status, " ", http.StatusText(a.Status)))
 	reason, rejected := a.Header[rejectHeader]
 	snooze, snoozed := a.Header[snoozeHeader]
@@ -53,7 +53,7 @@ func judge(a outbound.Answer, err error) (r Result, text string) {
 	default:
 		r.Kind = kindOfStatus(a.Status)
 	}
-	r.RetryAfter = a.RetryAfter()
+	r.RetryAfter = a.RetryAfter(now)
 	r.Outcome = queueapi.Outcome{Verdict: queueapi.Release, Time: r.RetryAfter, Reason: "push: " + text}
 	r.Error = errorOf(r.Reason, a)
 	return r, text

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/outbound"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -15,7 +16,7 @@ func FuzzSnoozeHeader(f *testing.F) {
 		f.Add(value)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		r, text := judge(outbound.Answer{Status: http.StatusOK, Header: http.Header{snoozeHeader: {value}}}, nil)
+		r, text := judge(outbound.Answer{Status: http.StatusOK, Header: http.Header{snoozeHeader: {value}}}, nil, time.Now())
 		snoozed := r.Verdict == queueapi.Snooze && r.Time >= leastBackoff && r.Time <= queueapi.MaxDelay
 		refused := r.Verdict == queueapi.Release && strings.Contains(r.Reason, snoozeHeader)
 		if !snoozed && !refused {

@@ -55,7 +55,7 @@ func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job) (before bool, 
 		return true, nil
 	}
 	g.Jobs = append(slices.Clone(g.Jobs[max(0, len(g.Jobs)-mostGone+1):]), name)
-	g.PausedAt = time.Now().UTC()
+	g.PausedAt = e.Queues.Now().UTC()
 	return false, e.storeGone(ctx, g, version, map[string]string{setting.Paused: "true"})
 }
 

@@ -41,7 +41,7 @@ func (w *Worker) occupyLockedSlots(taking context.Context) {
 		w.mu.Lock()
 		request := w.mu.flow.Occupy(time.Now(), job)
 		w.mu.Unlock()
-		lockEnd := time.UnixMilli(j.UntilMillis)
+		lockEnd := time.Now().Add(time.UnixMilli(j.UntilMillis).Sub(w.Queues.Now()))
 		w.tasks.Go(func() { w.keepSlotWhileLocked(taking, request, job.Place, lockEnd) })
 	}
 }

@@ -250,7 +250,7 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 	}
 	var got outbound.Answer
 	began := time.Now()
-	header, err := headerOf(e.Queue, j, &t, began)
+	header, err := headerOf(e.Queue, j, &t, p.queues.Now())
 	if err == nil {
 		got, err = p.client.Post(ctx, t.URL, header, j.Value, timeout)
 	}
@@ -258,7 +258,7 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 	if overran && err != nil && !errors.Is(err, outbound.ErrNotSent) {
 		err = fmt.Errorf("%w within the maximum running time", outbound.ErrTimeout)
 	}
-	result, text := judge(got, err)
+	result, text := judge(got, err, p.queues.Now())
 	if ctx.Err() != nil && !overran {
 		return result
 	}
@@ -274,7 +274,7 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 			p.log.Warn("a queue cannot be paused after 410", "topic", e.Queue.Topic, "group", e.Queue.Group, "cause", err)
 		}
 	}
-	last := &answer{text, time.Now()}
+	last := &answer{text, p.queues.Now()}
 	e.last.Store(last)
 	if result.Kind.IsFailure() {
 		e.lastFailure.Store(last)

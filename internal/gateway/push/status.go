@@ -26,7 +26,7 @@ func (e *endpoint) status() queuewire.PushStatus {
 		return s
 	}
 	f := e.flowStatus()
-	s.Idle = f.Idle && time.Since(last.at) > checkEvery
+	s.Idle = f.Idle && e.Queues.Now().Sub(last.at) > checkEvery
 	failure := e.lastFailure.Load().text
 	job := queuewire.JobName{Topic: e.Queue.Topic, Partition: f.Job.Partition, Offset: f.Job.Offset}
 	next := max(0, time.Until(f.Next)).Round(time.Second)

@@ -68,7 +68,7 @@ type Worker struct {
 // NewWorker returns a Worker that does not run yet.
 func NewWorker(cfg WorkerConfig) *Worker {
 	w := &Worker{WorkerConfig: cfg, changed: make(chan struct{}, 1), owner: budget.Owner{Part: cfg.Definition}, jobCost: requestBytes}
-	w.mu.flow = flow.New(time.Now(), flow.Config{Slots: 1})
+	w.mu.flow = flow.New(cfg.Queues.Now(), flow.Config{Slots: 1})
 	return w
 }
 

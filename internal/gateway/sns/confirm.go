@@ -21,11 +21,11 @@ import (
 const tokenLasts = 48 * time.Hour
 
 // awaitConfirmation stops the messages of a subscription until its endpoint sends the token.
-func (s *subscription) awaitConfirmation(state string) {
+func (s *subscription) awaitConfirmation(state string, now time.Time) {
 	if s.State != state {
 		s.Token = hex.EncodeToString([]byte(rand.Text()))
 	}
-	s.State, s.Until = state, time.Now().Add(tokenLasts).UTC().Truncate(time.Second)
+	s.State, s.Until = state, now.Add(tokenLasts).UTC().Truncate(time.Second)
 }
 
 // unsubscribeToken is in the link of each message. The ARN would not do: all who may list subscriptions know it.
@@ -63,7 +63,7 @@ func (g *Gateway) askToConfirm(ctx context.Context, t *topic, s *subscription) e
 	id := aws.NewID()
 	fields := []field{
 		{"Type", kind}, {"MessageId", id}, {"Token", s.Token}, {"TopicArn", t.arn()}, {"Message", fmt.Sprintf(text, about)},
-		{"SubscribeURL", g.link(s, "ConfirmSubscription", "TopicArn="+t.arn()+"&Token="+s.Token)}, {"Timestamp", timestamp(time.Now())},
+		{"SubscribeURL", g.link(s, "ConfirmSubscription", "TopicArn="+t.arn()+"&Token="+s.Token)}, {"Timestamp", timestamp(g.Queues.Now())},
 	}
 	signed, err := g.sign(ctx, t, fields)
 	if err != nil {
@@ -87,7 +87,7 @@ func (g *Gateway) confirmSubscription(r *aws.Request) error {
 		defs := g.Queues.Definitions() // a caller without a login may not make the node catch up
 		t := g.topicIn(defs, name)
 		for s := range g.subscriptionsIn(defs, name) {
-			if t == nil || !s.isHTTP() || !sameToken(s.Token, token) || s.State != "" && time.Now().After(s.Until) {
+			if t == nil || !s.isHTTP() || !sameToken(s.Token, token) || s.State != "" && g.Queues.Now().After(s.Until) {
 				continue
 			}
 			if s.State != "" {
@@ -119,7 +119,7 @@ func (g *Gateway) unsubscribeByLink(r *aws.Request) error {
 			return errLinkEnded
 		}
 		s = s.clone()
-		s.awaitConfirmation(deleted)
+		s.awaitConfirmation(deleted, g.Queues.Now())
 		if _, err := g.Queues.Define(r.Context(), r.Caller, nil, s.write(s)); err != nil {
 			return err
 		}

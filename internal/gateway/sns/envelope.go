@@ -126,7 +126,7 @@ func (g *Gateway) signerOf(ctx context.Context) (*signer, error) {
 	if s, err := g.storedSigner(); s != nil || err != nil {
 		return s, err
 	}
-	made, err := newSigner()
+	made, err := newSigner(g.Queues.Now())
 	if err == nil {
 		_, err = g.Queues.Define(ctx, itself, nil, queueapi.Change{Key: signerKey, Value: encode(made), Checked: true})
 	}
@@ -136,12 +136,11 @@ func (g *Gateway) signerOf(ctx context.Context) (*signer, error) {
 	return nil, aws.ServiceUnavailable.Errorf("The key that signs messages is not stored yet: %v", err)
 }
 
-func newSigner() (*signer, error) {
+func newSigner(now time.Time) (*signer, error) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "Fanfold SNS"}, NotBefore: now.AddDate(0, 0, -1), NotAfter: now.AddDate(100, 0, 0), KeyUsage: x509.KeyUsageDigitalSignature,
 	}

@@ -105,7 +105,7 @@ func (g *Gateway) postAll(ctx context.Context, name, id string) {
 func (g *Gateway) removeIfExpired(ctx context.Context, name, id string) error {
 	expired := func(defs queueapi.Definitions) bool {
 		s := g.subscriptionIn(defs, name, id)
-		return s != nil && s.State != "" && time.Now().After(s.Until)
+		return s != nil && s.State != "" && g.Queues.Now().After(s.Until) && g.Queues.WallClock().MayDelete()
 	}
 	if !expired(g.Queues.Definitions()) {
 		return nil
@@ -185,5 +185,5 @@ func (g *Gateway) request(ctx context.Context, t *topic, s *subscription, p post
 	if answer.Status < http.StatusInternalServerError && answer.Status != http.StatusTooManyRequests {
 		return 0, finalError{err}
 	}
-	return answer.RetryAfter(), err
+	return answer.RetryAfter(g.Queues.Now()), err
 }

@@ -47,7 +47,7 @@ func (g *Gateway) readMessage(r *aws.Request, p aws.Params, t *topic) (*message,
 	}
 	m := &message{
 		Subject: p.Text("Subject"), DedupID: p.Text("MessageDeduplicationId"), Sender: r.Caller.Principal.String(),
-		text: p.Text("Message"), group: p.Text("MessageGroupId"), id: aws.NewID(), at: time.Now(),
+		text: p.Text("Message"), group: p.Text("MessageGroupId"), id: aws.NewID(), at: g.Queues.Now(),
 	}
 	if trace := r.HTTP.Header.Get("X-Amzn-Trace-Id"); len(trace) <= 1024 && aws.IsText([]byte(trace)) {
 		m.Trace = trace

@@ -149,7 +149,7 @@ func (g *Gateway) addSubscription(r *aws.Request, t *topic) (*subscription, erro
 		}
 	}
 	if s.isHTTP() {
-		s.awaitConfirmation(pending)
+		s.awaitConfirmation(pending, g.Queues.Now())
 	}
 	err = g.writeSubscription(r, needs, t, s)
 	if kindOf(err) == queueapi.NotFound && s.isHTTP() { // the topic was just deleted

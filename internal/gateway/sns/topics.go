@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -96,7 +95,7 @@ func (g *Gateway) createTopic(r *aws.Request) error {
 			return err
 		}
 		if isFIFO(t.name()) {
-			t.FirstSequence = time.Now().UnixNano() // so they also grow if the topic is created again
+			t.FirstSequence = g.Queues.Now().UnixNano() // so they also grow if the topic is created again
 		}
 		return g.writeTopic(r, queueapi.OpCreate, t)
 	})

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -206,7 +205,7 @@ func (r request) trySetAttributes() error {
 		return err
 	}
 	s := q.stored
-	s.Attributes, s.Modified = maps.Clone(s.Attributes), time.Now().Unix()
+	s.Attributes, s.Modified = maps.Clone(s.Attributes), r.queues.Now().Unix()
 	if err := cmp.Or(r.Err(), set.keep(&s, q.scope())); err != nil {
 		return err
 	}

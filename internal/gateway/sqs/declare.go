@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
@@ -78,7 +79,7 @@ func (r request) checkNew(ctx context.Context, wanted *declared.SQSQueue, m decl
 	if err = cmp.Or(checkName(wanted.Name, fifo), err); err != nil {
 		return err
 	}
-	if _, err := newStored(set, nil); err != nil || !m.DryRun {
+	if _, err := newStored(set, nil, time.Time{}); err != nil || !m.DryRun {
 		return err
 	}
 	d := queueapi.Declaration{Spec: Spec(QueueOf(name), fifo)}

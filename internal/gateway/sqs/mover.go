@@ -69,7 +69,7 @@ func (m *mover) run(ctx context.Context) {
 	if err != nil {
 		m.log.Warn("a move task of SQS has failed; start it again for the other messages", "queue", m.source.Name, "moved", m.task.Moved, "error", err)
 	}
-	for ctx.Err() == nil && within(m.task.Reported, silentFor) {
+	for ctx.Err() == nil && m.within(m.task.Reported, silentFor) {
 		if m.report(ctx) == nil {
 			return
 		}
@@ -82,9 +82,9 @@ func (m *mover) run(ctx context.Context) {
 
 // report writes the task's progress and status. It returns nil if there is nothing to write to any more.
 func (m *mover) report(ctx context.Context) error {
-	now := time.Now().UnixMilli()
+	now := m.queues.Now().UnixMilli()
 	err := m.change(ctx, m.caller, nil, m.source, movesKey, func(value string) (any, error) {
-		tasks := parseTasks(value)
+		tasks := m.parseTasks(value)
 		if len(tasks) == 0 || tasks[0].ID != m.task.ID {
 			return nil, errNoTask
 		}
@@ -135,7 +135,7 @@ func (m *mover) moveAll(ctx context.Context) error {
 		default:
 			return err
 		}
-		if m.task.Moved < m.task.ToMove && !within(m.task.Reported, reportEvery) {
+		if m.task.Moved < m.task.ToMove && !m.within(m.task.Reported, reportEvery) {
 			_ = m.report(ctx) // if that keeps failing, the task counts as failed, and is not wanted
 		}
 		if m.task.Moved < m.task.ToMove && !wait.For(ctx, max(pause, 0)) {

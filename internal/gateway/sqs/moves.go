@@ -47,11 +47,11 @@ type task struct {
 func (t *task) active() bool { return t.Status == running || t.Status == cancelling }
 
 // parseTasks returns tasks as they count now.
-func parseTasks(value string) (tasks []task) {
+func (g *Gateway) parseTasks(value string) (tasks []task) {
 	_ = json.Unmarshal([]byte(value), &tasks) // without a definition there are none
 	for i := range tasks {
 		switch t := &tasks[i]; {
-		case within(t.Reported, silentFor):
+		case g.within(t.Reported, silentFor):
 		case t.Status == cancelling:
 			t.Status = cancelled
 		case t.Status == running:
@@ -63,7 +63,7 @@ func parseTasks(value string) (tasks []task) {
 
 func (g *Gateway) tasksOf(q *Queue) []task {
 	d, _ := g.queues.Definitions().Get(movesKey + q.Name)
-	return parseTasks(d.Value)
+	return g.parseTasks(d.Value)
 }
 
 // taskHandle is a TaskHandle, before Base64.
@@ -93,7 +93,7 @@ func (r request) queueIn(arn, parameter string, op queueapi.Operation) (*Queue, 
 }
 
 func (r request) startMove() (err error) {
-	now := time.Now().UnixMilli()
+	now := r.queues.Now().UnixMilli()
 	t := task{ID: aws.NewID(), Status: running, Source: r.Text("SourceArn"), Destination: r.Text("DestinationArn"), Started: now, Reported: now}
 	if t.Rate, err = number(r.Params, "MaxNumberOfMessagesPerSecond", 0, 1, maxMoveRate); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (r request) startMove() (err error) {
 	}
 	t.ToMove = counts.Ready + counts.Blocked
 	err = r.change(r.Context(), r.Caller, []queueapi.Need{{Op: queueapi.OpTake, Queue: source.Queue}}, source, movesKey, func(value string) (any, error) {
-		tasks := parseTasks(value)
+		tasks := r.parseTasks(value)
 		if len(tasks) > 0 && tasks[0].active() {
 			return nil, invalidValue.Errorf("There is already a task running. Only one active task is allowed for a source queue arn at a given time.")
 		}
@@ -182,7 +182,7 @@ func (r request) cancelMove() error {
 	}
 	var moved int64
 	err = r.change(r.Context(), r.Caller, []queueapi.Need{{Op: queueapi.OpTake, Queue: source.Queue}}, source, movesKey, func(value string) (any, error) {
-		tasks := parseTasks(value)
+		tasks := r.parseTasks(value)
 		at := slices.IndexFunc(tasks, func(t task) bool { return t.ID == handle.ID })
 		switch {
 		case at < 0:

@@ -3,7 +3,6 @@ package sqs
 import (
 	"encoding/json"
 	"slices"
-	"time"
 
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -105,7 +104,7 @@ func (r request) editPolicy(q *Queue, label string, edit func(statements []any, 
 		if err != nil {
 			return err
 		}
-		policy["Statement"], s.Modified = statements, time.Now().Unix()
+		policy["Statement"], s.Modified = statements, r.queues.Now().Unix()
 		switch s.Attributes[attrPolicy] = encode(policy); {
 		case len(statements) == 0:
 			delete(s.Attributes, attrPolicy)

@@ -257,4 +257,6 @@ func (r request) update(q *Queue, op queueapi.Operation, edit func(*stored) erro
 
 // within reports whether a time in milliseconds is less than d from now, on either side. So a clock that was
 // set back does not prolong a wait.
-func within(millis int64, d time.Duration) bool { return time.Since(time.UnixMilli(millis)).Abs() < d }
+func (g *Gateway) within(millis int64, d time.Duration) bool {
+	return g.queues.Now().Sub(time.UnixMilli(millis)).Abs() < d
+}

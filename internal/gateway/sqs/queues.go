@@ -78,15 +78,14 @@ func (r request) createQueue() error {
 	return err
 }
 
-func newStored(set *settings, tags map[string]string) (stored, error) {
-	now := time.Now().Unix()
-	s := stored{Created: now, Modified: now, Attributes: map[string]string{}, Tags: tags}
+func newStored(set *settings, tags map[string]string, now time.Time) (stored, error) {
+	s := stored{Created: now.Unix(), Modified: now.Unix(), Attributes: map[string]string{}, Tags: tags}
 	return s, set.keep(&s, "queue")
 }
 
 // create makes a queue with its definition, or compares the attributes with those of the queue that exists.
 func (r request) create(name string, set *settings, tags map[string]string) error {
-	s, refusal := newStored(set, tags)
+	s, refusal := newStored(set, tags, r.queues.Now())
 	mark, marked := r.queues.Definitions().Get(deletedKey + name)
 	if marked && r.isRecent(mark) {
 		refusal = queueDeletedRecently.Errorf("You must wait %g seconds after deleting a queue before you can create another with the same name.", r.pause.Seconds())
@@ -156,7 +155,7 @@ func (r request) getURL() error {
 
 func (g *Gateway) isRecent(deleted queueapi.Definition) bool {
 	millis, _ := strconv.ParseInt(deleted.Value, 10, 64) // deleteQueue has written it
-	return within(millis, g.pause)
+	return g.within(millis, g.pause)
 }
 
 func (r request) deleteQueue() error {
@@ -166,7 +165,7 @@ func (r request) deleteQueue() error {
 	}
 	d := queueapi.Deletion{
 		Delete:      queuewire.Delete{Queue: q.Queue, ID: q.Entry.ID},
-		Definitions: []queueapi.Change{{Key: deletedKey + q.Name, Value: strconv.FormatInt(time.Now().UnixMilli(), 10)}},
+		Definitions: []queueapi.Change{{Key: deletedKey + q.Name, Value: strconv.FormatInt(r.queues.Now().UnixMilli(), 10)}},
 	}
 	// A topic that keeps finished records may be a stream that was there before the queue.
 	if strings.EqualFold(q.Entry.Log.Configs[setting.DeleteFinished], "true") {
@@ -185,7 +184,7 @@ const sweptTogether = 500
 // sweepMarks removes the marks of deletions that are not recent any more. It walks all, so it runs once a minute.
 func (r request) sweepMarks() {
 	last := r.swept.Load()
-	if within(last, time.Minute) || !r.swept.CompareAndSwap(last, time.Now().UnixMilli()) {
+	if r.within(last, time.Minute) || !r.swept.CompareAndSwap(last, r.queues.Now().UnixMilli()) {
 		return
 	}
 	var changes []queueapi.Change
@@ -204,14 +203,14 @@ func (r request) purge() error {
 	if err != nil {
 		return err
 	}
-	if within(q.stored.Purged, r.pause) {
+	if r.within(q.stored.Purged, r.pause) {
 		return purgeInProgress.Errorf("Only one PurgeQueue operation on %s is allowed every %g seconds.", q.Name, r.pause.Seconds())
 	}
 	if err := r.queues.Clear(r.Context(), r.Caller, q.Queue); err != nil { // first, so that it can be repeated if it fails
 		return err
 	}
 	return r.update(q, queueapi.OpDiscard, func(s *stored) error {
-		s.Purged = time.Now().UnixMilli()
+		s.Purged = r.queues.Now().UnixMilli()
 		return nil
 	})
 }

@@ -97,7 +97,7 @@ func (r request) writeMessage(q *Queue, j *queueapi.Job, system, names []string)
 	w.Text("ReceiptHandle", j.Receipt)
 	r.writeMD5("MD5OfBody", aws.MD5Of(body))
 	w.Bytes("Body", body)
-	if first := r.firstReceives.note(&m); len(system) > 0 {
+	if first := r.firstReceives.note(&m, r.queues.Now()); len(system) > 0 {
 		r.writeSystemAttributes(q, j, &m, first, system)
 	}
 	if len(attributes) > 0 {
@@ -161,7 +161,7 @@ type firstReceives [1 << 16]atomic.Uint64
 var firstReceivesSeed = maphash.MakeSeed()
 
 // note returns when a message was first received. If that is not known, it is when it was sent.
-func (f *firstReceives) note(m *received) (millis int64) {
+func (f *firstReceives) note(m *received, now time.Time) (millis int64) {
 	const timeBits = 43
 	hash := maphash.String(firstReceivesSeed, m.id)
 	slot, tag := &f[hash%uint64(len(f))], hash>>timeBits<<timeBits
@@ -171,7 +171,7 @@ func (f *firstReceives) note(m *received) (millis int64) {
 	if m.receives > 1 {
 		return m.sent
 	}
-	millis = time.Now().UnixMilli()
+	millis = now.UnixMilli()
 	slot.Store(tag | uint64(millis))
 	return millis
 }

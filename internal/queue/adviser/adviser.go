@@ -15,6 +15,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/lock"
@@ -87,6 +88,7 @@ type Adviser struct {
 	looking lock.Mutex // held during Look
 	// withJobs has the share groups that had unfinished records in the last round. looking guards it.
 	withJobs map[string]bool
+	clock    *clock.State                  // as of the last round; looking guards it
 	recorder atomic.Pointer[recorder]      // nil: no figures are kept
 	readers  atomic.Pointer[sourceReaders] // a cache for readersAtSource
 
@@ -129,6 +131,16 @@ func (a *Adviser) Run() {
 	}
 }
 
+// now returns the time for a round. Rates would be wrong across a step of the clock, so all measurements then begin again.
+func (a *Adviser) now() time.Time {
+	before := a.clock
+	a.clock = a.host.Clock().State()
+	if before != nil && a.clock.Since(before).Abs() > adviceInterval/10 {
+		a.forget(nil)
+	}
+	return a.clock.At(time.Now())
+}
+
 // Look takes a reading of all groups that this node coordinates.
 func (a *Adviser) Look() {
 	a.looking.Lock()
@@ -136,7 +148,7 @@ func (a *Adviser) Look() {
 	ctx, cancel := context.WithTimeout(a.host.Context(), adviceWait)
 	defer cancel()
 	uses := a.uses()
-	r := &adviceRound{Adviser: a, ctx: ctx, image: a.node.Image(), now: time.Now()}
+	r := &adviceRound{Adviser: a, ctx: ctx, image: a.node.Image(), now: a.now()}
 	if k := a.recorder.Load(); k != nil {
 		defer k.record(r)
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -80,7 +79,7 @@ func (a *Adviser) firstAdvice(ctx context.Context, id string) ([]byte, error) {
 	if info.Kind == "" {
 		return nil, noSuchGroup(id)
 	}
-	reading := advice.Reading{At: time.Now(), Consumers: info.Members, AtSource: source.reason(&group.Usage{GroupInfo: info})}
+	reading := advice.Reading{At: a.host.Now(), Consumers: info.Members, AtSource: source.reason(&group.Usage{GroupInfo: info})}
 	if info.Kind == kindShare {
 		a.addFirstWorkers(ctx, &reading, id)
 	}

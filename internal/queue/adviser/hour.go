@@ -149,7 +149,7 @@ func gatherFigures[T any](ctx context.Context, a *Adviser, request []byte) (answ
 // nodes whose part is missing.
 func (a *Adviser) LastHour(ctx context.Context, group string) (points []hour.Point, silent []int32) {
 	nodes, silent := gatherFigures[hour.Point](ctx, a, append([]byte{byte(peercall.Figures), askPoints}, group...))
-	return hour.Sum(nodes, time.Now(), group != ""), silent
+	return hour.Sum(nodes, a.host.Now(), group != ""), silent
 }
 
 // ActiveGroups returns the advice for the groups of all nodes that have consumers, records that move,

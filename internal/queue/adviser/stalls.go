@@ -60,7 +60,7 @@ func (a *Adviser) logStalls(group string, before, now []queuewire.Stall) {
 	}
 	for _, s := range before {
 		if !has(now, s.Topic) {
-			a.host.Log.Warn("a queue is no longer reported as stalled", "topic", s.Topic, "group", group, "lasted", time.Since(s.Since).Round(time.Second))
+			a.host.Log.Warn("a queue is no longer reported as stalled", "topic", s.Topic, "group", group, "lasted", a.host.Now().Sub(s.Since).Round(time.Second))
 		}
 	}
 }

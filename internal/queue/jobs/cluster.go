@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -32,6 +33,8 @@ type Cluster interface {
 	// Publish appends records to their partitions, in their order, and sets their offsets. They have one timestamp. It returns an error or
 	// nil for each. The error is POLICY_VIOLATION if a queue is full.
 	Publish(ctx context.Context, to *Log, records []*kgo.Record) []error
+	// Now returns the wall-clock time.
+	Now() time.Time
 }
 
 // Want says which facts are needed.

@@ -102,7 +102,7 @@ func (d *redriving) publishCopies(ctx context.Context, log *Log, lost []Letter) 
 	if len(copies) == 0 {
 		return 0, gone, nil
 	}
-	records, now := make([]*kgo.Record, len(copies)), time.Now()
+	records, now := make([]*kgo.Record, len(copies)), d.c.Now()
 	for i := range copies {
 		records[i] = copies[i].copied(log, d.ordered, now)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -47,7 +46,7 @@ func Describe(ctx context.Context, c Cluster, q Queue, mayCount func(Queue) bool
 		return nil, err
 	}
 	s.countInTransaction(ctx, c)
-	s.examine(time.Now())
+	s.examine(c.Now())
 	return s, nil
 }
 

@@ -283,7 +283,7 @@ func (s *QueueState) atLockLimit() (partitions []int32) {
 // Status is a queue's state in a few words.
 func (s *QueueState) Status() string {
 	var parts []string
-	for _, f := range s.stallFindings(time.Now()) {
+	for _, f := range s.stallFindings(time.Time{}) { // a label has no age
 		parts = append(parts, f.Label())
 	}
 	if s.NoTopic {

@@ -29,7 +29,7 @@ type Node interface {
 }
 
 // CheckCall refuses a call about one job whose fields do not fit its action.
-func CheckCall(call *queuewire.JobCall) error {
+func CheckCall(call *queuewire.JobCall, now time.Time) error {
 	switch call.Action {
 	case queuewire.ShowJob, queuewire.CancelJob, queuewire.CancelRunningJob, queuewire.RunJob, queuewire.RescheduleJob, queuewire.RetryJob, queuewire.DeleteJob:
 	default:
@@ -39,7 +39,7 @@ func CheckCall(call *queuewire.JobCall) error {
 	switch reschedules := call.Action == queuewire.RescheduleJob; {
 	case reschedules && at == delay:
 		return invalid("to reschedule a job, give either a time or a delay")
-	case at && *call.AtMillis < time.Now().Add(-time.Minute).UnixMilli():
+	case at && *call.AtMillis < now.Add(-time.Minute).UnixMilli():
 		return invalid("%s is in the past; give a later time, or run the job now", time.UnixMilli(*call.AtMillis).UTC().Format(time.RFC3339))
 	case !reschedules && (at || delay):
 		return invalid("only reschedule takes a time or a delay")

@@ -58,7 +58,7 @@ func Summarize(ctx context.Context, c Cluster, queues []QueueState, active map[s
 	}
 	splitSharedDead(ctx, c, summaries)
 	for i := range summaries {
-		summaries[i].findTroubles()
+		summaries[i].findTroubles(c.Now())
 	}
 	return summaries
 }
@@ -87,14 +87,14 @@ func splitSharedDead(ctx context.Context, c Cluster, summaries []QueueSummary) {
 	}
 }
 
-func (s *QueueSummary) findTroubles() {
+func (s *QueueSummary) findTroubles(now time.Time) {
 	add := func(kind Kind, grave bool, format string, args ...any) {
 		s.Troubles = append(s.Troubles, Finding{Kind: kind, Grave: grave, What: fmt.Sprintf(format, args...)})
 	}
 	if i := slices.IndexFunc(s.Partitions, func(p QueuePartition) bool { return p.Note != "" }); i >= 0 {
 		add(Unavailable, true, "partition %d: %s", s.Partitions[i].Partition, s.Partitions[i].Note)
 	}
-	s.Troubles = append(s.Troubles, s.stallFindings(time.Now())...)
+	s.Troubles = append(s.Troubles, s.stallFindings(now)...)
 	if s.pushWaits() {
 		add(NotPushed, true, "%s", s.Push.Problem)
 	}

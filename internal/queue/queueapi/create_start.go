@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
@@ -86,7 +85,7 @@ func (m *making) from() queuewire.Position {
 	case c.Share.Earliest:
 		return queuewire.Position{Kind: queuewire.AtBeginning}
 	case c.Share.RecentMillis > 0:
-		return queuewire.Position{Kind: queuewire.AtTime, N: time.Now().UnixMilli() - c.Share.RecentMillis}
+		return queuewire.Position{Kind: queuewire.AtTime, N: m.s.Now().UnixMilli() - c.Share.RecentMillis}
 	}
 	return queuewire.Position{Kind: queuewire.AtEnd}
 }

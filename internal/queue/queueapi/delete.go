@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -196,7 +195,7 @@ func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error
 			if err := r.s.Allow(r.caller, Need{OpDelete, Queue{Topic: name}}); err != nil {
 				return err
 			}
-			r.Add(&cluster.DeleteTopic{ID: t.ID, TimeMs: time.Now().UnixMilli()})
+			r.Add(&cluster.DeleteTopic{ID: t.ID, TimeMs: r.s.Now().UnixMilli()})
 			gone = describeTopic(t)
 		}
 		r.deleted.Topics = append(r.deleted.Topics, gone)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -76,7 +75,7 @@ func (s *Service) ChangeJob(ctx context.Context, c Caller, call *queuewire.JobCa
 	} else if call.DelayMillis != nil {
 		req.DelayMillis = *call.DelayMillis
 	}
-	if most := queuewire.MaxDelay.Milliseconds(); req.DelayMillis < 0 || req.DelayMillis > most || req.AtMillis > time.Now().UnixMilli()+most {
+	if most := queuewire.MaxDelay.Milliseconds(); req.DelayMillis < 0 || req.DelayMillis > most || req.AtMillis > s.Now().UnixMilli()+most {
 		return state, false, errDelay
 	}
 	state, changed, err = inner(s).ChangeJob(ctx, req)

@@ -350,3 +350,5 @@ func (v *callerView) States(ctx context.Context, q Queue, partition int32, offse
 	}
 	return nil, FailureOf(err)
 }
+
+func (v *callerView) Now() time.Time { return v.s.Now() }

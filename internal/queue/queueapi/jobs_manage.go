@@ -180,7 +180,7 @@ func (s *Service) Redrive(ctx context.Context, c Caller, r jobs.Redrive) (result
 
 // Job shows or changes one job, and returns it as it is afterwards.
 func (s *Service) Job(ctx context.Context, c Caller, call queuewire.JobCall) (*queuewire.Job, error) {
-	if err := jobs.CheckCall(&call); err != nil {
+	if err := jobs.CheckCall(&call, s.Now()); err != nil {
 		return nil, jobsError(err, Invalid)
 	}
 	ops := []Operation{OpDiscard}

@@ -227,7 +227,7 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 
 // checkRetention refuses a message that would be deleted before it is due. SQS and AMQP could not pass a warning on.
 func (p *publishing) checkRetention(m *Message) error {
-	delay := cmp.Or(m.Delay, sharehub.DelayOf(m.Headers))
+	delay := cmp.Or(m.Delay, sharehub.DelayOf(m.Headers, p.queues.WallClock().Now()))
 	if delay == 0 {
 		return nil
 	}
@@ -376,7 +376,7 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 		pooled = false
 	}
 	b.Reset()
-	now, asked := time.Now().UnixMilli(), queue.Headers(0)
+	now, asked := p.queues.WallClock().Now().UnixMilli(), queue.Headers(0)
 	if p.redriven != 0 {
 		now, asked = p.redriven, queue.OriginHeader
 	}

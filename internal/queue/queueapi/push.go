@@ -173,7 +173,7 @@ func (m *making) chooseSecret(t *PushTarget, asked queuewire.Push) {
 		}
 	}
 	if t.Secret != "" && t.Secret != next {
-		t.OldSecret, t.OldUntil = t.Secret, time.Now().Add(oldSecretFor).UTC()
+		t.OldSecret, t.OldUntil = t.Secret, m.s.Now().Add(oldSecretFor).UTC()
 	}
 	t.Secret = next
 }

@@ -81,7 +81,7 @@ func (s *Service) DeleteStream(ctx context.Context, c Caller, t *cluster.Topic) 
 		p.Define(Change{Key: streamKey(t.Name), Remove: true})
 		user, _ := catalog.Harm(p.Image, queuewire.Deletion{Topic: t.Name})
 		if mark.Value == ownTopic && user == nil && inner(s).Settings().DeleteTopics {
-			p.Add(&cluster.DeleteTopic{ID: t.ID, TimeMs: time.Now().UnixMilli()})
+			p.Add(&cluster.DeleteTopic{ID: t.ID, TimeMs: s.Now().UnixMilli()})
 		}
 		return nil
 	})

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -54,6 +55,12 @@ func (s *Service) Missed() time.Duration {
 
 // Clock returns the clock that stands still with the process.
 func (s *Service) Clock() *stall.Clock { return inner(s).Clock() }
+
+// WallClock returns the node's source of wall-clock time.
+func (s *Service) WallClock() *clock.Clock { return inner(s).WallClock() }
+
+// Now returns the node's wall-clock time.
+func (s *Service) Now() time.Time { return s.WallClock().Now() }
 
 // visit enters a call in the register. most is how many jobs it asks for.
 func (s *Service) visit(c Caller, q lease.Queue, most int) (register.Visit, register.Caller) {

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -184,7 +185,7 @@ func (r *Register) Idle(q Queue) time.Duration {
 }
 
 // Report returns the members and callers of a queue on this node.
-func (r *Register) Report(q Queue) (report Report) {
+func (r *Register) Report(q Queue, wall *clock.Clock) (report Report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w := r.mu.queues[q]
@@ -198,7 +199,7 @@ func (r *Register) Report(q Queue) (report Report) {
 	for c, calls := range w.callers {
 		worker := Worker{
 			ID: c.Mark().String(), Protocol: c.Protocol, User: c.User, Address: "the broker", Name: c.Name,
-			Prefetch: calls.most, Since: calls.first.UnixMilli(), LastSeen: calls.last.UnixMilli(), Waiting: calls.waiting,
+			Prefetch: calls.most, Since: wall.At(calls.first).UnixMilli(), LastSeen: wall.At(calls.last).UnixMilli(), Waiting: calls.waiting,
 		}
 		if c.Address.IsValid() {
 			worker.Address = c.Address.String()

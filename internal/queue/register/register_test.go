@@ -1,12 +1,14 @@
 package register
 
 import (
+	"log/slog"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/stall"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -35,13 +37,13 @@ func TestCallersAreLimitedAndForgotten(t *testing.T) {
 			r.Begin(q, Caller{Name: strconv.Itoa(i)}, 1).End(0)
 		}
 		unlisted := r.Begin(q, Caller{Name: "late"}, 1)
-		if n := len(r.Report(q).Workers); n != maxCallers || r.Idle(q) != InUse {
+		if n := len(r.Report(q, clock.Alone(slog.Default())).Workers); n != maxCallers || r.Idle(q) != InUse {
 			t.Errorf("%d callers are listed, and the queue is idle for %v", n, r.Idle(q))
 		}
 		unlisted.End(0)
 		wait.For(t.Context(), 2*Lately)
 		r.Sweep(func(Queue) bool { return true })
-		if report := r.Report(q); len(report.Workers) > 0 || len(report.Earlier) != 1 || r.Idle(q) != 2*Lately {
+		if report := r.Report(q, clock.Alone(slog.Default())); len(report.Workers) > 0 || len(report.Earlier) != 1 || r.Idle(q) != 2*Lately {
 			t.Errorf("after %v the report is %v", r.Idle(q), report)
 		}
 		if r.Sweep(func(Queue) bool { return false }); len(r.mu.queues)+r.mu.callers > 0 {

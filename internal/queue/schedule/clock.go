@@ -1,67 +1,26 @@
 package schedule
 
 import (
-	"context"
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
-
-	"github.com/fanfold/fanfold/internal/lock"
-	"github.com/fanfold/fanfold/internal/peercall"
 )
 
-// maxSkew is by how much clocks may differ.
+// maxSkew is how far a schedule may be ahead of the clock before that is reported.
 const maxSkew = time.Minute
 
-// clockCheck is the last comparison with the other nodes' clocks. Schedules that fire together share it.
-type clockCheck struct {
-	lock.Mutex
-	at  time.Time
-	err error
-}
+var errNoAgreedTime = errors.New("the partition's leader cannot confirm its clock with the other nodes; see 'fanfold cluster status'")
 
 // Now returns the time by which schedules fire.
 func (s *Scheduler) Now() time.Time { return s.cfg.Hub.Wall() }
 
-func (s *Scheduler) answerClock(_ []byte, reply peercall.Reply) {
-	reply(binary.AppendVarint(nil, s.Now().UnixMilli()), nil)
-}
-
-// agreedNow returns the time, if most living nodes agree with it. One job from a clock that is far ahead would
+// agreedNow returns the time once the node has an agreed one. One job from a clock that is far ahead would
 // silence its schedule until that time.
-func (s *Scheduler) agreedNow(ctx context.Context) (time.Time, error) {
-	c := &s.clocks
-	c.Lock()
-	defer c.Unlock()
-	now := s.Now()
-	if now.Sub(c.at).Abs() > 2*compareWithin {
-		c.at, c.err = now, s.compareClocks(ctx, now)
+func (s *Scheduler) agreedNow() (time.Time, error) {
+	if !s.cfg.Host.Clock().State().Agreed {
+		return time.Time{}, errNoAgreedTime
 	}
-	return now, c.err
-}
-
-const compareWithin = time.Second
-
-func (s *Scheduler) compareClocks(ctx context.Context, now time.Time) error {
-	others := s.cfg.Queues.OtherNodes()
-	missing, why := (len(others)+1)/2, "they do not answer"
-	ctx, cancel := context.WithTimeout(ctx, compareWithin)
-	defer cancel()
-	s.cfg.Peers.AskEach(ctx, others, []byte{byte(peercall.Clock)}, func(node int32, answer []byte) {
-		millis, _ := binary.Varint(answer)
-		if theirs := time.UnixMilli(millis); theirs.Sub(now).Abs() > maxSkew {
-			why = fmt.Sprintf("it shows %s, and that of node %d shows %s; correct the wrong one", timeText(now), node, timeText(theirs))
-			return
-		}
-		missing--
-		if missing == 0 {
-			cancel()
-		}
-	})
-	if missing > 0 {
-		return fmt.Errorf("most nodes do not confirm the clock of the partition's leader: %s", why)
-	}
-	return nil
+	return s.Now(), nil
 }
 
 // checkNotAhead returns an error if a schedule has got further than the clock.

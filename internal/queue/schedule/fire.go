@@ -92,7 +92,7 @@ func (s *Scheduler) fire(ctx context.Context, name string, t *turn) (next time.T
 	if err != nil {
 		return next, err
 	}
-	now, err := s.agreedNow(ctx)
+	now, err := s.agreedNow()
 	if err != nil {
 		return next, err
 	}
@@ -175,7 +175,7 @@ var errNotCommitted = errors.New("its job is not committed yet: most replicas of
 
 // publish appends the job of a tick, and waits until it is committed.
 func (f *firing) publish(ctx context.Context, producer int64, tick time.Time) error {
-	batch, err := f.def.batch(producer, tick)
+	batch, err := f.def.batch(producer, tick, f.cfg.Host.Now())
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (f *firing) publish(ctx context.Context, producer int64, tick time.Time) er
 	}
 }
 
-func (s *Stored) batch(producer int64, tick time.Time) ([]byte, error) {
+func (s *Stored) batch(producer int64, tick, now time.Time) ([]byte, error) {
 	at := tick.UTC().Format(time.RFC3339Nano)
 	id := s.Name + "@" + at
 	if producer == s.manualProducer() {
@@ -211,7 +211,7 @@ func (s *Stored) batch(producer int64, tick time.Time) ([]byte, error) {
 	b, _ := record.NewBuilder(record.None, 0) // only a level can be wrong
 	epoch, sequence := partition.SplitTick(tick.UnixMilli())
 	b.SetProducer(producer, epoch, sequence)
-	b.Append(time.Now().UnixMilli(), s.Message.Key, s.Message.Value, headers) // with the tick's time, a late job could expire at once
+	b.Append(now.UnixMilli(), s.Message.Key, s.Message.Value, headers) // with the tick's time, a late job could expire at once
 	return b.Build(nil)
 }
 

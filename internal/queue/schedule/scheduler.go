@@ -27,7 +27,6 @@ type Queues interface {
 	Image() *cluster.Image
 	CurrentImage(ctx context.Context) (*cluster.Image, error)
 	Changed() <-chan struct{}
-	OtherNodes() []int32
 	Stopped(image *cluster.Image, key string) error
 	AdmitWork(key string, bytes int) (pause time.Duration, _ error)
 	ChargeWork(key string, bytes int)
@@ -57,7 +56,6 @@ type Config struct {
 type Scheduler struct {
 	cfg      Config
 	metrics  metrics
-	clocks   clockCheck
 	wake     chan struct{}
 	advanced atomic.Int64 // the sum of all calls of Advance
 
@@ -101,7 +99,6 @@ func New(cfg Config) *Scheduler {
 	s.mu.timers = sorted.NewTree(func(a, b *entry) bool {
 		return a.dueMillis < b.dueMillis || a.dueMillis == b.dueMillis && a.name < b.name
 	})
-	cfg.Peers.Handle(s.answerClock, peercall.Clock)
 	return s
 }
 

@@ -101,7 +101,7 @@ func (s *Scheduler) Reset(ctx context.Context, def *Stored) error {
 	if err != nil {
 		return err
 	}
-	now, err := s.agreedNow(ctx)
+	now, err := s.agreedNow()
 	if err == nil && def.doneUntil(def.skipsIn(s.cfg.Queues.Image()), st.Last.TickMillis).Sub(now) > maxSkew {
 		def.Begin(now)
 	}

@@ -19,6 +19,7 @@ type Expiry struct {
 	// FromPublished lets the time count in the queues that a dead letter comes from, and during a delay that is shorter.
 	FromPublished bool
 	Held          bool // nothing expires for now, because the cluster was restored
+	Delivers      bool // the queue only delays messages, and passes them on when they expire
 }
 
 // On reports whether records can expire.
@@ -36,19 +37,25 @@ type Expiring struct {
 // idle queue expire with few writes. No record is delivered after its time all the same.
 const expiryStep = 100 * time.Millisecond
 
-// configureExpiry forgets all times of expiry if they may have changed, and has the records read again.
+// configureExpiry has the times of expiry read again if they may have changed.
 func (p *Partition) configureExpiry(before *Config) {
 	now, was := p.cfg.Expiry, before.Expiry
 	was.Drop = now.Drop // it changes no time
 	if now == was && (p.cfg.Later == before.Later || !now.On()) {
 		return
 	}
+	p.ReadExpiriesAgain()
+}
+
+// ReadExpiriesAgain forgets all times of expiry, and has the records read again.
+func (p *Partition) ReadExpiriesAgain() {
 	for _, o := range p.owners {
 		for r := range o.runs {
 			r.expired = false
 		}
 	}
-	if p.expiries = nil; now.On() {
+	p.expiries = nil
+	if p.cfg.Expiry.On() {
 		p.expiries = newExpiries(p.pages)
 		p.unseen.add(p.start, p.end-1)
 	}

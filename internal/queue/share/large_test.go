@@ -240,7 +240,7 @@ func TestClockSteps(t *testing.T) {
 		l.want("a", 0, 1)
 		l.say("a", 1, Release, Options{Delay: 20 * time.Minute})
 		l.store()
-		l.StepClock(step)
+		l.SetWallOffset(step)
 		l.say("a", 0, Accept, Options{}) // its lock has not run out
 		if step > 0 {
 			l.want("a", 1) // the machine has slept for longer than the retry waits

@@ -57,7 +57,7 @@ type Partition struct {
 	born     time.Time                     // instant 0
 	now      instant                       // the time of the last call
 	wallZero int64                         // the wall-clock time of instant 0 as of that call, in Unix nanoseconds
-	step     time.Duration                 // see StepClock
+	step     time.Duration                 // see SetWallOffset
 	stalls   func(time.Time) time.Duration // see FollowStalls
 	stalled  time.Duration                 // its last result
 	logEnd   func() int64                  // see FollowLogEnd
@@ -155,7 +155,7 @@ func New(now time.Time, cfg Config, s State) *Partition {
 }
 
 // Restore is like New, for a state that may have millions of batches. The partition shares the
-// pages of s, and reads them only when needed. For step, see StepClock.
+// pages of s, and reads them only when needed. For step, see SetWallOffset.
 func Restore(now time.Time, step time.Duration, cfg Config, s *Stored) *Partition {
 	p := &Partition{
 		pages: s.Pages, born: now.Add(-1), step: step,

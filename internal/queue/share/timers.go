@@ -65,9 +65,9 @@ func (p *Partition) heldFor(d time.Duration) int64 {
 	return p.wall(p.after(d + time.Millisecond - 1)).UnixMilli()
 }
 
-// StepClock adds by to the wall clock, but not to the monotonic clock. It is for tests, which
-// cannot set the machine's clock.
-func (p *Partition) StepClock(by time.Duration) { p.step = by }
+// SetWallOffset says how far the wall clock is ahead of the times that the caller passes in. Locks go by those
+// times, so a new offset neither ends nor extends a lock.
+func (p *Partition) SetWallOffset(offset time.Duration) { p.step = offset }
 
 // FollowStalls has locks last longer by the time in which the process stands still from now on. No member can
 // renew or acknowledge meanwhile. total returns the sum of all stalls up to a time.

@@ -1,19 +1,57 @@
 package sharehub
 
 import (
+	"context"
 	"slices"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/clock"
 )
 
-// now is the time by which locks and delays end. It is the machine's, unless Advance was
-// called.
-func (h *Hub) now() time.Time { return time.Now().Add(time.Duration(h.ahead.Load())) }
+// now is the time by which locks and other timeouts end. It never jumps unless Advance is called, so it says
+// nothing about the time of day.
+func (h *Hub) now() time.Time {
+	return h.created.Add(time.Since(h.created) + time.Duration(h.ahead.Load()))
+}
 
-// Now returns the time by the hub's clock.
-func (h *Hub) Now() time.Time { return h.now() }
+// Wall returns the time by which delays end and jobs expire: the node's time, plus what Advance has added.
+func (h *Hub) Wall() time.Time { return h.timestamp().Add(time.Duration(h.ahead.Load())) }
 
-// Wall is Now by the wall clock, which may be set forward or back.
-func (h *Hub) Wall() time.Time { return h.now().Add(h.clockStep()).Round(0) }
+// timestamp returns the time for a new record.
+func (h *Hub) timestamp() time.Time { return h.cfg.Clock().Now() }
+
+// wallOffset returns what a share partition has to add to now to get its wall-clock time. If the time is uncertain,
+// that is the earliest possible one, so that no job runs early.
+func (h *Hub) wallOffset(s *clock.State) time.Duration {
+	return s.At(h.created).Sub(h.created) - s.Uncertainty
+}
+
+// FollowClock has idle partitions notice the steps of the node's clock, until ctx ends.
+func (h *Hub) FollowClock(ctx context.Context) {
+	for {
+		changed := h.cfg.Clock().State().Changed()
+		h.tickAll()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// followClock applies a step of the node's clock together with the protection from expiry that may come with it.
+// The caller holds mu.
+func (p *Partition) followClock() {
+	before := p.mu.clock
+	p.mu.clock = p.hub.cfg.Clock().Latest()
+	if p.mu.clock == before {
+		return
+	}
+	if p.mu.clock.ProtectsBefore() != before.ProtectsBefore() {
+		p.mu.share.ReadExpiriesAgain()
+	}
+	p.mu.share.SetWallOffset(p.hub.wallOffset(p.mu.clock))
+}
 
 // stalled returns for how long the process has stood still, up to a time by the hub's clock.
 func (h *Hub) stalled(now time.Time) time.Duration {
@@ -25,8 +63,8 @@ func (h *Hub) stalled(now time.Time) time.Duration {
 func (h *Hub) Advance(d time.Duration) {
 	// Record timestamps are whole milliseconds. Wait for the next one, so that every record is
 	// clearly before or after the step.
-	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
-	time.Sleep(time.Until(at))
+	at := h.timestamp().Truncate(time.Millisecond).Add(time.Millisecond)
+	time.Sleep(at.Sub(h.timestamp()))
 	h.mu.Lock()
 	var all []advance
 	if before := h.advances.Load(); before != nil {
@@ -39,13 +77,13 @@ func (h *Hub) Advance(d time.Duration) {
 	h.tickAll()
 }
 
-// advance records a call of Advance, with the machine's time of the call.
+// advance records a call of Advance, with the node's time of the call.
 type advance struct {
 	at time.Time
 	by time.Duration
 }
 
-// onClock converts a time of the machine's clock, such as a record's timestamp, to the hub's clock.
+// onClock converts a time of the node's clock, such as a record's timestamp, to the hub's clock.
 func (h *Hub) onClock(machine time.Time) time.Time {
 	t := machine
 	if all := h.advances.Load(); all != nil {
@@ -57,15 +95,6 @@ func (h *Hub) onClock(machine time.Time) time.Time {
 	}
 	return t
 }
-
-// StepClock moves the wall clock and not the monotonic one, as when a machine has slept or its
-// clock was set. Tests use it.
-func (h *Hub) StepClock(d time.Duration) {
-	h.step.Add(int64(d))
-	h.tickAll()
-}
-
-func (h *Hub) clockStep() time.Duration { return time.Duration(h.step.Load()) }
 
 func (h *Hub) tickAll() {
 	h.mu.Lock()

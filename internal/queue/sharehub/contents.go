@@ -224,7 +224,7 @@ func (p *Partition) sample(now time.Time, k *logScan, r log.Range, d share.Deliv
 		if err != nil {
 			return
 		}
-		if why := ignored(&p.mu.config, r.Headers, time.UnixMilli(h.RecordTimestamp(r)), now); why != "" {
+		if why := ignored(&p.mu.config, r.Headers, time.UnixMilli(h.RecordTimestamp(r)), p.hub.Wall()); why != "" {
 			p.warn(h.RecordOffset(r), why)
 			return
 		}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -40,7 +39,7 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 	source := recordReader{giveUp: p.ctx.Done()}
 	defer source.close()
 	var out *record.Builder
-	now := time.Now().UnixMilli()
+	now := p.hub.timestamp().UnixMilli()
 	for n < len(dead) && (out == nil || out.Bytes() < deadLetterBatchBytes) {
 		r, err := p.deadLetterRecord(&source, place, dead[n], now)
 		if err != nil {

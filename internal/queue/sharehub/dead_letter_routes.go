@@ -196,7 +196,7 @@ func (p *Partition) planRouting(step *routingStep) {
 func (p *Partition) routes(place Place, dead []share.DeadLetter) (*routingStep, error) {
 	source := recordReader{giveUp: p.ctx.Done()}
 	defer source.close()
-	step, byDestination := &routingStep{now: time.Now().UnixMilli()}, map[destination]*routed{}
+	step, byDestination := &routingStep{now: p.hub.timestamp().UnixMilli()}, map[destination]*routed{}
 	add := func(r *routedRecord, to destination, place Place) {
 		if byDestination[to] == nil {
 			byDestination[to] = &routed{to: to, place: place}

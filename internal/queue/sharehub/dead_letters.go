@@ -79,10 +79,10 @@ const (
 
 // reconfigured allows an immediate retry, because new configs may let the write succeed. The caller
 // holds mu.
-func (b *deadLetterWriter) reconfigured() {
+func (b *deadLetterWriter) reconfigured(now time.Time) {
 	b.idle, b.retry = false, time.Time{}
 	if !b.routing.retry.IsZero() {
-		b.routing.retry = time.Unix(0, 0)
+		b.routing.retry = now
 	}
 }
 

@@ -57,15 +57,14 @@ func CheckDelay(headers []record.RecordHeader) error {
 			return fmt.Errorf("header %s: %d looks like microseconds or nanoseconds since 1970; write milliseconds", h.Key, n)
 		}
 	}
-	if _, err := deliveryTime(headers, time.Now()); !errors.Is(err, errTooLate) {
+	if _, err := deliveryTime(headers, time.Unix(0, 0)); !errors.Is(err, errTooLate) { // the syntax does not depend on the time
 		return err
 	}
 	return nil
 }
 
 // DelayOf returns for how long the headers of a record that is published now hold it back.
-func DelayOf(headers []record.RecordHeader) time.Duration {
-	now := time.Now()
+func DelayOf(headers []record.RecordHeader, now time.Time) time.Duration {
 	if at, _ := deliveryTime(headers, now); !at.IsZero() { // CheckDelay reports the error
 		return at.Sub(now)
 	}
@@ -85,7 +84,7 @@ func (p *Partition) checkRetention(r *share.Reading) {
 	if last.NotBefore.IsZero() || p.hub.cfg.CheckRetention == nil {
 		return
 	}
-	if err := p.hub.cfg.CheckRetention(p.key.Topic, last.NotBefore.Sub(p.hub.now())); err != nil {
+	if err := p.hub.cfg.CheckRetention(p.key.Topic, last.NotBefore.Sub(p.hub.Wall())); err != nil {
 		p.warn(last.Offset, err.Error())
 	}
 }

@@ -39,6 +39,9 @@ func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r 
 			from = p.timeOf(t.First.Timestamp)
 		}
 	}
+	if p.mu.clock != nil && from.UnixMilli() < p.mu.clock.ProtectsBefore() && !cfg.Expiry.Delivers {
+		return // followClock has the record read again when its age is certain
+	}
 	if cfg.Later {
 		due, _ := deliveryTime(r.Headers, published) // readDelay reports the error
 		if due.After(published) && (!cfg.Expiry.FromPublished || !due.Before(from.Add(ttl))) {
@@ -56,7 +59,7 @@ func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r 
 // timeOf returns the time of a record's timestamp. A record without one counts as new.
 func (p *Partition) timeOf(timestamp int64) time.Time {
 	if timestamp < 0 {
-		return p.hub.now()
+		return p.hub.Wall()
 	}
 	return p.hub.onClock(time.UnixMilli(min(timestamp, latestTimestamp)))
 }

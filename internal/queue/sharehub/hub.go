@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/spill"
 	"github.com/fanfold/fanfold/internal/stall"
@@ -68,6 +69,8 @@ type Config struct {
 	KeptLocal func(k share.Key, start int64) int64
 	// Stalls has the time that does not count against locks. It may be nil.
 	Stalls *stall.Clock
+	// Clock returns the node's clock. nil means the system clock.
+	Clock func() *clock.Clock
 	// MaxPartitions is how many share partitions a node may have.
 	MaxPartitions int
 	Logger        *slog.Logger
@@ -75,10 +78,11 @@ type Config struct {
 
 // Hub owns the share partitions of a node. It is safe for concurrent use.
 type Hub struct {
-	cfg    Config
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     wait.Group
+	cfg     Config
+	created time.Time // see now
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      wait.Group
 
 	stopping        atomic.Bool  // see Stop
 	memory          atomic.Int64 // bytes that all partitions take
@@ -86,7 +90,6 @@ type Hub struct {
 	ahead           atomic.Int64 // by how much Advance has moved the clock, in nanoseconds
 	histories       historyBudget
 	advances        atomic.Pointer[[]advance]
-	step            atomic.Int64  // by how much StepClock has moved the wall clock
 	changed         chan struct{} // see Changed
 	deadLetterSlots chan struct{} // a semaphore that limits how many partitions write dead letters at a time
 	inspections     chan struct{} // has an entry for each call of inspect that reads
@@ -105,7 +108,11 @@ type Hub struct {
 
 // New makes a Hub. Close it at the end.
 func New(cfg Config) *Hub {
-	h := &Hub{cfg: cfg, deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), inspections: make(chan struct{}, mostInspections), changed: make(chan struct{}, 1)}
+	if cfg.Clock == nil {
+		alone := clock.Alone(slog.Default())
+		cfg.Clock = func() *clock.Clock { return alone }
+	}
+	h := &Hub{cfg: cfg, created: time.Now(), deadLetterSlots: make(chan struct{}, mostDeadLetterWriters), inspections: make(chan struct{}, mostInspections), changed: make(chan struct{}, 1)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mu.partitions = map[share.Key]*Partition{}
 	h.mu.byGroup = map[string][]share.Key{}

@@ -53,7 +53,7 @@ func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (s
 	if err != nil {
 		return state, false, err
 	}
-	at := cmp.Or(c.At, p.hub.now().Add(p.hub.clockStep()+c.Delay))
+	at := cmp.Or(c.At, p.hub.Wall().Add(c.Delay))
 	if c.Action == queuewire.RescheduleJob && !delays[0].published.IsZero() {
 		if err := c.CheckDelay(at.Sub(delays[0].published)); err != nil {
 			return state, false, protocol.Errorf(kerr.PolicyViolation, "%v", err)
@@ -134,7 +134,7 @@ func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
 	if j.Status == share.Acknowledged || j.Status == share.Available && delay.missing {
 		return queuewire.JobState{Group: p.key.Group, State: queuewire.Finished}
 	}
-	if j.OwnDelay && delay.at.After(now) {
+	if j.OwnDelay && delay.at.After(p.hub.Wall()) {
 		j.Until = delay.at
 	}
 	run := p.markLimited([]queuewire.Run{runOf(j.Info)}, 1)[0]

@@ -26,7 +26,7 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 		return Taken{}, err
 	}
 	f.lease = true
-	p.counters.leased.Store(p.hub.now().UnixMilli())
+	p.counters.leased.Store(p.hub.Wall().UnixMilli())
 	p.awaitUrgent(ctx)
 	var end time.Time // of waiting for the limiter
 	for further := true; further && ctx.Err() == nil; {

@@ -39,7 +39,8 @@ func (p *Partition) load() {
 		p.discard(protocol.Errorf(kerr.KafkaStorageError, "the state of the share group cannot be read: %v", err))
 	default:
 		cfg := p.hub.cfg.Rules(p.key)
-		p.mu.share = share.Restore(p.hub.now(), p.hub.clockStep(), cfg, state)
+		p.mu.clock = p.hub.cfg.Clock().State()
+		p.mu.share = share.Restore(p.hub.now(), p.hub.wallOffset(p.mu.clock), cfg, state)
 		if p.hub.cfg.Stalls != nil {
 			p.mu.share.FollowStalls(p.hub.now(), p.hub.stalled)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -68,6 +69,7 @@ type Partition struct {
 
 		deadLetterWriter deadLetterWriter
 		config           share.Config
+		clock            *clock.State // see followClock; nil in a trial
 		places           places
 		scattered        scattered
 		further          bool  // a fetch stopped reading at scanBytes, and must go on in a new turn
@@ -155,7 +157,8 @@ var errLoading = protocol.Errorf(kerr.LeaderNotAvailable, "the partition has a n
 // Key names the share partition.
 func (p *Partition) Key() share.Key { return p.key }
 
-// usable returns why the partition cannot be used, or nil. The caller holds mu.
+// usable returns why the partition cannot be used, or nil. Every use begins with it, so it also brings the
+// partition's clock up to date. The caller holds mu.
 func (p *Partition) usable() error {
 	if p.mu.gone == nil && (!p.log.Serving() || p.log.LeaderEpoch() != p.epoch) {
 		p.discard(protocol.Errorf(kerr.NotLeaderForPartition, "this node does not lead the partition any more"))
@@ -166,6 +169,7 @@ func (p *Partition) usable() error {
 	if p.mu.share == nil {
 		return errLoading
 	}
+	p.followClock()
 	return nil
 }
 
@@ -498,7 +502,6 @@ func (p *Partition) tick() {
 	defer p.unlock()
 	p.mu.armed = time.Time{}
 	if p.usable() == nil {
-		p.mu.share.StepClock(p.hub.clockStep())
 		p.mu.share.Tick(p.hub.now())
 	}
 }
@@ -561,7 +564,7 @@ func (p *Partition) configure(cfg share.Config) {
 	p.lock.Store(int64(cfg.LockDuration))
 	p.maxRunning.Store(int64(cfg.MaxRunning))
 	p.prioritized.Store(cfg.Priorities)
-	p.mu.deadLetterWriter.reconfigured()
+	p.mu.deadLetterWriter.reconfigured(p.hub.now())
 }
 
 // fail logs an unexpected error and discards the partition. The caller holds mu.

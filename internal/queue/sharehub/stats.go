@@ -116,7 +116,7 @@ func (h *Hub) stats(ages bool, wanted func(Queue) bool) (map[Queue]*Stats, share
 		c.Lock()
 		s.Counters = c.Counters
 		c.Unlock()
-		s.Leasing = h.now().Sub(time.UnixMilli(c.leased.Load())) < leasingFor
+		s.Leasing = h.Wall().Sub(time.UnixMilli(c.leased.Load())).Abs() < leasingFor
 		all[q] = s
 	}
 	h.mu.Unlock()

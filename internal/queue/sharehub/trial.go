@@ -159,7 +159,7 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 		f.Count += after.lateDuplicates
 		f.Causes = append(f.Causes, share.ByDuplicates)
 	}
-	f.doubtIDs(c, now)
+	f.doubtIDs(c, p.hub.Wall())
 	return f, true
 }
 
@@ -222,7 +222,7 @@ type trial struct {
 }
 
 func (p *Partition) newTrial(ctx context.Context, now time.Time, rules share.RemovalRules, state share.State) *trial {
-	t := &trial{machine: share.NewTrial(now, p.hub.clockStep(), rules, state), now: now}
+	t := &trial{machine: share.NewTrial(now, p.hub.wallOffset(p.hub.cfg.Clock().State()), rules, state), now: now}
 	t.machine.LogStarts(p.log.LogStartOffset())
 	t.reader = &Partition{hub: p.hub, key: p.key, log: p.log, ctx: ctx}
 	t.reader.mu.share = t.machine.Partition

@@ -85,16 +85,17 @@ type checker struct {
 	arch    string
 	files   *token.FileSet
 	checked map[string]*types.Package
+	info    *types.Info // nil: the types of expressions are not kept
 }
 
 func newChecker(t *testing.T, arch string) *checker {
 	return &checker{t: t, arch: arch, files: token.NewFileSet(), checked: map[string]*types.Package{"unsafe": types.Unsafe}}
 }
 
-// check checks a package whose imports have been, with the bodies of its functions or without.
-func (c *checker) check(p listed, bodies bool) {
+// check checks a package whose imports have been, with the bodies of its functions or without. It returns its files.
+func (c *checker) check(p listed, bodies bool) []*ast.File {
 	if c.checked[p.ImportPath] != nil || strings.HasSuffix(p.ImportPath, ".test") { // a generated main package
-		return
+		return nil
 	}
 	var files []*ast.File
 	for _, name := range p.GoFiles {
@@ -111,7 +112,8 @@ func (c *checker) check(p listed, bodies bool) {
 		Error:            func(err error) { c.t.Error(err) },
 	}
 	path, _, _ := strings.Cut(p.ImportPath, " ") // of a package with its tests: "x [x.test]"
-	c.checked[p.ImportPath], _ = config.Check(path, c.files, files, nil)
+	c.checked[p.ImportPath], _ = config.Check(path, c.files, files, c.info)
+	return files
 }
 
 type importer struct {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/objectstore"
-	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -87,16 +86,14 @@ type Config struct {
 type Cluster struct {
 	Net *simnet.Network
 
-	cfg    Config
-	nodes  []*Node
-	clocks queueClocks
+	cfg   Config
+	nodes []*Node
 }
 
 // New returns a cluster whose nodes are not started.
 func New(cfg Config) *Cluster {
 	cfg.Network.Seed = cfg.Seed
 	c := &Cluster{Net: simnet.New(cfg.Network), cfg: cfg}
-	c.clocks.hubs = map[int32]*sharehub.Hub{}
 	for i := range cfg.Nodes {
 		c.addNode(int32(i + 1))
 	}

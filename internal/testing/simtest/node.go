@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,10 +18,12 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/peertls"
 	"github.com/fanfold/fanfold/internal/auth/principal"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
@@ -39,6 +42,9 @@ type Node struct {
 	rack    string
 	seeds   []string // nil: the cluster's first nodes
 	spare   bool     // it has not joined the cluster, or has left
+
+	clockError atomic.Int64 // how far the system clock is ahead, in nanoseconds
+	hub        atomic.Pointer[sharehub.Hub]
 
 	mu struct {
 		sync.Mutex
@@ -177,6 +183,7 @@ func (n *Node) config() (server.Config, error) {
 	if t := n.cluster.cfg.Trace; t != nil {
 		cfg.Logger = slog.New(t.Handler(fmt.Sprintf("node %d", n.ID)))
 	}
+	cfg.Node.Clock = clock.New(n.systemClock, cfg.Logger)
 	kafka, err := n.host.Listen(KafkaPort)
 	if err != nil {
 		return cfg, err
@@ -242,9 +249,9 @@ func (n *Node) addPeers(cfg *server.Config) error {
 
 func (n *Node) peerAddress() string { return net.JoinHostPort(n.host.IP(), peerPort) }
 
-// wrap takes hold of the clock of the node's queues, and returns the node as its broker sees it.
+// wrap takes hold of the node's queues, and returns the node as its broker sees it.
 func (n *Node) wrap(s *server.Server) node.Core {
-	n.cluster.clocks.add(n.ID, s.Broker.Queues(queue.Internal{}).Hub)
+	n.hub.Store(s.Broker.Queues(queue.Internal{}).Hub)
 	if serve := n.cluster.cfg.Serve; serve != nil {
 		return serve(s.Node)
 	}

@@ -41,8 +41,8 @@ func (c *Console) funcs() template.FuncMap {
 		},
 		"duration": formatDuration,
 		"rate":     formatRate,
-		"when":     when,
-		"age":      age,
+		"when":     c.when,
+		"age":      c.age,
 		"sentence": sentence,
 		"dict":     dict,
 
@@ -160,13 +160,13 @@ func timeOf(v any) (t time.Time, ok bool) {
 const machineTime = "2006-01-02T15:04:05.000Z"
 
 // when shows a point in time, and its distance from now. The script changes the zone.
-func when(v any) template.HTML {
+func (c *Console) when(v any) template.HTML {
 	t, ok := timeOf(v)
 	if !ok {
 		return unknown
 	}
-	distance := formatDuration(time.Since(t).Truncate(time.Second)) + " ago"
-	if ahead := time.Until(t); ahead > 0 {
+	distance := formatDuration(c.cfg.Queues.Now().Sub(t).Truncate(time.Second)) + " ago"
+	if ahead := t.Sub(c.cfg.Queues.Now()); ahead > 0 {
 		distance = "in " + formatDuration(ahead.Round(time.Second))
 	}
 	return markup(`<time datetime="%s" hx-morph-skip-children>%s</time> <span class="muted ago">%s</span>`,
@@ -174,12 +174,12 @@ func when(v any) template.HTML {
 }
 
 // age shows how long ago something was. The script adds the point in time as a tooltip.
-func age(v any) template.HTML {
+func (c *Console) age(v any) template.HTML {
 	t, ok := timeOf(v)
 	if !ok {
 		return unknown
 	}
-	return markup(`<time datetime="%s" data-age>%s</time>`, t.Format(machineTime), formatDuration(time.Since(t).Truncate(time.Second)))
+	return markup(`<time datetime="%s" data-age>%s</time>`, t.Format(machineTime), formatDuration(c.cfg.Queues.Now().Sub(t).Truncate(time.Second)))
 }
 
 func dict(pairs ...any) map[string]any {

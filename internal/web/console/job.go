@@ -194,7 +194,7 @@ func (r *request) changeJob() error {
 	switch action := r.get("action"); {
 	case err != nil:
 	case action == "reschedule":
-		if err = call.SetTime(r.get("at"), time.Now().In(r.zone())); err != nil {
+		if err = call.SetTime(r.get("at"), r.queues.Now().In(r.zone())); err != nil {
 			err = invalid("%v", err)
 		}
 	case action == "edit":

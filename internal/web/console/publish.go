@@ -121,7 +121,7 @@ func (r *request) draftRecord(d *draft) (*kgo.Record, error) {
 	if err := cmp.Or(keyErr, valueErr); err != nil {
 		return nil, err
 	}
-	record := &kgo.Record{Key: key, Value: value}
+	record := &kgo.Record{Key: key, Value: value, Timestamp: r.queues.Now()}
 	if len(key) == 0 {
 		record.Key = nil
 		if d.Original != nil && d.Key.Text == "" { // null, empty or large

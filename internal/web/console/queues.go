@@ -279,7 +279,7 @@ func (r *request) queuePage() error {
 		FailedIn   []queueLink // it only holds their dead letters
 		Workers    []admin.WorkerRow
 		Partitions []admin.QueuePartition
-	}{Head: h, Workers: admin.WorkerRows(s, time.Now())[:min(len(s.Workers), maxQueueRows)], Partitions: s.Partitions}
+	}{Head: h, Workers: admin.WorkerRows(s, r.queues.Now())[:min(len(s.Workers), maxQueueRows)], Partitions: s.Partitions}
 	if len(s.Partitions) > maxQueueRows {
 		view.Partitions = slices.SortedStableFunc(slices.Values(s.Partitions), func(x, y admin.QueuePartition) int { return compareKnown(y.Ready, x.Ready) })[:maxQueueRows]
 	}

@@ -163,7 +163,7 @@ func (r *request) time(name string) (time.Time, error) {
 	if strings.TrimSpace(r.get(name)) == "" {
 		return time.Time{}, nil
 	}
-	t, err := units.ParseTime(r.get(name), time.Now().In(r.zone()))
+	t, err := units.ParseTime(r.get(name), r.queues.Now().In(r.zone()))
 	if err != nil {
 		return t, invalid("%v", err)
 	}

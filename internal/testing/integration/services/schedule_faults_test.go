@@ -73,7 +73,8 @@ func TestStepsOfTheClock(t *testing.T) {
 		leader := r.LeaderOf("jobs")
 		leader.StepClock(365 * day)
 		r.Pass(4 * time.Second)
-		r.wantState("hourly", "failing", "do not confirm the clock")
+		r.wantState("hourly", "active", "") // by the majority's time
+		r.wantJobs("hourly", 1)
 		leader.StepClock(-365 * day)
 		r.Pass(4 * time.Second)
 		r.wantState("hourly", "active", "")

@@ -83,17 +83,17 @@ func parse(d queueapi.Definition, now time.Time) (s session, lasts bool) {
 }
 
 // newSession returns a session with its key, and its stored form.
-func newSession(c queueapi.Caller, login Login) (s session, key, value string) {
+func newSession(c queueapi.Caller, login Login, now time.Time) (s session, key, value string) {
 	key = rand.Text()
 	padded := login.Secret + strings.Repeat("\x00", secretBlock-len(login.Secret)%secretBlock)
-	s = session{c.Principal.String(), login.User, crypt(key, []byte(padded)), time.Now(), nameOf(key)}
+	s = session{c.Principal.String(), login.User, crypt(key, []byte(padded)), now, nameOf(key)}
 	encoded, _ := json.Marshal(s) // it has nothing that can fail
 	return s, key, string(encoded)
 }
 
 // Begin starts a session of a caller, and returns its key.
 func (s *Store) Begin(ctx context.Context, c queueapi.Caller, login Login) (key string) {
-	begun, key, value := newSession(c, login)
+	begun, key, value := newSession(c, login, s.Queues.Now())
 	changes := []queueapi.Change{{Key: begun.name, Value: value}}
 	for _, name := range begun.displaces(s.Queues.Definitions().Prefix(prefix)) {
 		changes = append(changes, queueapi.Change{Key: name, Remove: true})
@@ -102,7 +102,7 @@ func (s *Store) Begin(ctx context.Context, c queueapi.Caller, login Login) (key 
 		return key
 	}
 	// That change may still be committed, even after a sign-out. So nobody gets its key.
-	begun, key, value = newSession(c, login)
+	begun, key, value = newSession(c, login, s.Queues.Now())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range begun.displaces(maps.All(s.local)) {
@@ -169,7 +169,7 @@ func (s *Store) Find(ctx context.Context, key string) (Login, bool) {
 	if !found {
 		d, _ = s.shared(ctx, nameOf(key))
 	}
-	one, lasts := parse(d, time.Now())
+	one, lasts := parse(d, s.Queues.Now())
 	return Login{one.User, strings.TrimRight(string(crypt(key, one.Secret)), "\x00")}, lasts
 }
 

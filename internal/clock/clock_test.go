@@ -1,0 +1,229 @@
+package clock
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// machine is a node whose system clock a test can set. It implements Cluster.
+type machine struct {
+	*Clock
+	all        *[]*machine
+	clockError atomic.Int64
+	down       atomic.Bool
+	slow       atomic.Bool // it is alive, and responds too late
+	onlyVoter  atomic.Bool
+	logged     strings.Builder
+}
+
+func (m *machine) set(clockError time.Duration) { m.clockError.Store(int64(clockError)) }
+
+func (m *machine) Others() (others []int32) {
+	for id, other := range *m.all {
+		if other != m {
+			others = append(others, int32(id))
+		}
+	}
+	return others
+}
+
+func (m *machine) Alive(node int32) bool { return !m.down.Load() && !(*m.all)[node].down.Load() }
+
+func (m *machine) HearsMajority() bool {
+	alive := 1
+	for _, id := range m.Others() {
+		if m.Alive(id) {
+			alive++
+		}
+	}
+	return m.onlyVoter.Load() || alive > len(*m.all)/2
+}
+
+func (m *machine) AskTime(node int32, done func([]byte, error)) {
+	other := (*m.all)[node]
+	if other.slow.Load() {
+		time.AfterFunc(5*time.Second, func() { done(nil, errors.New("timeout")) })
+		return
+	}
+	done(other.Response(), nil)
+}
+
+// withMachines runs a test in virtual time. The machines compare their clocks for the first time after a second.
+func withMachines(t *testing.T, clockErrors []time.Duration, test func(*testing.T, []*machine)) {
+	synctest.Test(t, func(t *testing.T) {
+		var all []*machine
+		for _, clockError := range clockErrors {
+			m := &machine{all: &all}
+			m.set(clockError)
+			system := func() time.Time { return time.Now().Add(time.Duration(m.clockError.Load())) }
+			m.Clock = New(system, slog.New(slog.NewTextHandler(&m.logged, nil)))
+			all = append(all, m)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for _, m := range all {
+			go m.Run(ctx, m)
+		}
+		test(t, all)
+	})
+}
+
+func settle() {
+	time.Sleep(3 * time.Second)
+	synctest.Wait()
+}
+
+// want checks how far the machine's time is from the true time.
+func (m *machine) want(t *testing.T, ahead time.Duration, mayDelete bool) {
+	t.Helper()
+	if got := time.Until(m.Now()); got != ahead || m.MayDelete() != mayDelete {
+		t.Errorf("the time is %v ahead and MayDelete is %v, want %v and %v", got, m.MayDelete(), ahead, mayDelete)
+	}
+}
+
+func TestOneWrongClockNeverTakesEffect(t *testing.T) {
+	others := map[string]func(a, b *machine){
+		"running":       func(_, _ *machine) {},
+		"one is down":   func(a, _ *machine) { a.down.Store(true) },
+		"one is wrong":  func(a, _ *machine) { a.set(time.Minute) },
+		"both are down": func(a, b *machine) { a.down.Store(true); b.down.Store(true) },
+		"both are slow": func(a, b *machine) { a.slow.Store(true); b.slow.Store(true) },
+	}
+	for name, fault := range others {
+		t.Run(name, func(t *testing.T) {
+			withMachines(t, make([]time.Duration, 3), func(t *testing.T, m []*machine) {
+				settle()
+				fault(m[1], m[2])
+				for _, step := range []time.Duration{3 * time.Hour, -8 * 24 * time.Hour, 4 * time.Second, 0} {
+					m[0].set(step)
+					m[0].want(t, 0, true)
+					settle()
+					m[0].want(t, 0, true)
+					m[2].want(t, 0, true)
+					if s := m[0].State(); s.Skew() != step || s.Corrected != (step != 0) {
+						t.Errorf("after a step to %v the skew is %v, and Corrected is %v", step, s.Skew(), s.Corrected)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestMajorityMovesAllNodes(t *testing.T) {
+	withMachines(t, make([]time.Duration, 3), func(t *testing.T, m []*machine) {
+		settle()
+		changed := m[2].State().Changed()
+		m[0].set(time.Hour)
+		m[1].set(time.Hour)
+		<-changed
+		settle()
+		for _, one := range m {
+			one.want(t, time.Hour, true)
+		}
+	})
+}
+
+func TestClockAtTheToleranceDoesNotSwing(t *testing.T) {
+	withMachines(t, []time.Duration{Tolerance + time.Millisecond, 0, 0}, func(t *testing.T, m []*machine) {
+		settle()
+		m[0].set(Tolerance - time.Millisecond)
+		settle()
+		m[0].want(t, 0, true)
+		m[0].set(time.Second)
+		settle()
+		m[0].want(t, time.Second, true)
+	})
+}
+
+func TestStartWithoutMajority(t *testing.T) {
+	withMachines(t, []time.Duration{-time.Hour, 0, 0}, func(t *testing.T, m []*machine) {
+		m[2].down.Store(true)
+		m[0].want(t, -time.Hour, false)
+		time.Sleep(2 * Postponement)
+		for _, one := range m[:2] {
+			one.want(t, 0, false)
+			if s := one.State(); !s.Disputed || s.Uncertainty != time.Hour {
+				t.Errorf("the state is %+v", s)
+			}
+		}
+		m[2].down.Store(false)
+		settle()
+		m[0].want(t, 0, true)
+	})
+}
+
+func TestStartBesideANodeWithAnAgreedTime(t *testing.T) {
+	withMachines(t, []time.Duration{time.Hour, 0, 0}, func(t *testing.T, m []*machine) {
+		m[0].down.Store(true)
+		settle()
+		m[0].want(t, time.Hour, false)
+		m[2].down.Store(true)
+		m[0].down.Store(false)
+		settle()
+		m[0].want(t, 0, true)
+	})
+}
+
+func TestSingleNodeFollowsJumpsAndPostponesDeletions(t *testing.T) {
+	withMachines(t, make([]time.Duration, 1), func(t *testing.T, all []*machine) {
+		m := all[0]
+		settle()
+		m.set(time.Hour)
+		m.want(t, time.Hour, false)
+		if !strings.Contains(m.logged.String(), "jumped forward") {
+			t.Errorf("the log has %q", &m.logged)
+		}
+		m.set(0)
+		m.want(t, 0, true)
+
+		m.set(time.Hour)
+		time.Sleep(Postponement - time.Second)
+		m.want(t, time.Hour, false)
+		settle()
+		m.want(t, time.Hour, true)
+		m.set(-time.Hour)
+		m.want(t, -time.Hour, true)
+	})
+}
+
+func TestLastOfTwoNodesActsAsASingleNode(t *testing.T) {
+	withMachines(t, make([]time.Duration, 2), func(t *testing.T, m []*machine) {
+		settle()
+		m[0].onlyVoter.Store(true)
+		m[1].down.Store(true)
+		m[0].set(time.Hour)
+		settle()
+		m[0].want(t, time.Hour, false)
+	})
+}
+
+// Whatever one node of three responds, the other two keep their time.
+func FuzzResponse(f *testing.F) {
+	c := Alone(slog.New(slog.DiscardHandler))
+	f.Add(c.Response())
+	f.Add([]byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x80"))
+	f.Fuzz(func(t *testing.T, response []byte) {
+		r := parseResponse(response, 0)
+		before := c.Latest()
+		after := before.next(comparison{nodes: 3, systems: []time.Time{r.system, before.origin}, agreed: []time.Time{r.agreed}}, before.origin, 0)
+		if after.Since(before) != 0 {
+			t.Errorf("the time was stepped by %v", after.Since(before))
+		}
+	})
+}
+
+func BenchmarkNow(b *testing.B) {
+	for name, now := range map[string]func() time.Time{"system": time.Now, "node": Alone(slog.Default()).Now} {
+		b.Run("clock="+name, func(b *testing.B) {
+			for b.Loop() {
+				now()
+			}
+		})
+	}
+}

@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 
 	"github.com/fanfold/fanfold/cluster"
@@ -30,12 +32,24 @@ func (n *Node) AllocateProducerID(ctx context.Context) (int64, error) {
 		if err != nil {
 			return -1, err
 		}
-		p.mu.next = result.ProducerIDs.First
-		p.mu.end = result.ProducerIDs.First + int64(result.ProducerIDs.Count)
+		p.mu.next = firstProducerID(n.ClusterID()) + result.ProducerIDs.First
+		p.mu.end = p.mu.next + int64(result.ProducerIDs.Count)
 	}
 	id := p.mu.next
 	p.mu.next++
 	return id, nil
+}
+
+// firstProducerID returns where a cluster's range of producer ids begins. A producer keeps its id when its address
+// starts to lead to another cluster, as in a failover to a mirror. If it shared the id with a producer there, the
+// records of one would be taken for retries of the other: acknowledged, and not stored.
+//
+// The range begins between 2^51 and 2^52. That is far above the ids of Apache Kafka and Fanfold 0.5, which count from 0,
+// and low enough for programs that read JSON numbers as floats.
+func firstProducerID(clusterID string) int64 {
+	const lowest = 1 << 51
+	sum := sha256.Sum256([]byte(clusterID))
+	return lowest + int64(binary.BigEndian.Uint64(sum[:])%lowest)
 }
 
 // leftOutIDs is more than the number of producer ids that a cluster gives out while its nodes are

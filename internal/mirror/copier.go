@@ -70,6 +70,8 @@ type partition struct {
 	failures int
 	trouble  error
 	since    time.Time // of the first failure
+	// diverged is the last errDiverged. Unlike trouble it outlasts other errors, until the source matches the copy again.
+	diverged error
 }
 
 func (p *partition) place() place { return place{p.name, p.number} }
@@ -83,6 +85,9 @@ func (p *partition) fail(err error) {
 	if p.trouble == nil {
 		p.since = time.Now()
 	}
+	if errors.Is(err, errDiverged) {
+		p.diverged = err
+	}
 	p.trouble = err
 	p.copying = false
 	p.retryAt = time.Now().Add(retryBackoff.Pause(p.failures))
@@ -93,6 +98,7 @@ func (p *partition) fail(err error) {
 func (p *partition) succeed() {
 	if p.copying {
 		p.trouble = nil
+		p.diverged = nil
 		p.failures = 0
 	}
 }
@@ -194,6 +200,19 @@ func (c *copier) doubtEnds(topic string, ends topicOffsets) {
 			p.copying = false
 		}
 	}
+}
+
+// matches reports whether a partition was compared with the log of the source's current leader, and continues it.
+func (c *copier) matches(at place) bool {
+	source := c.source.layout.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	partitions := c.mu.topics[at.topic]
+	if int(at.partition) >= len(partitions) {
+		return false
+	}
+	p := partitions[at.partition]
+	return p.copying && p.cursor.verified() && p.diverged == nil && p.from == p.sourceLeader(source)
 }
 
 // health is how the partitions of a topic are.

@@ -10,7 +10,8 @@
 // transactions. Offsets without such a record are filled with batches that consumers pass (convert.go).
 //
 // After each start, error or change of its leader, a partition is read again from the last batch that the copy has. If the
-// source has something else there, its log has gone back, and that partition stops.
+// source has something else there, its log has gone back, and that partition stops. So do the positions of its groups and
+// queues (compare.go).
 //
 // # Goroutines
 //

@@ -31,9 +31,10 @@ const (
 // asked is a partition in a fetch, as it was then.
 type asked struct {
 	*partition
-	turn   uint64
-	cursor cursor
-	epoch  int32
+	turn     uint64
+	cursor   cursor
+	epoch    int32
+	diverged error
 }
 
 // fetchFrom reads the partitions that a broker of the source leads, until ctx ends.
@@ -55,7 +56,7 @@ func (c *copier) ledBy(node int32) (partitions []asked) {
 	defer c.mu.Unlock()
 	for p := range c.each {
 		if p.copying && p.from.node == node {
-			partitions = append(partitions, asked{p, p.turn, p.cursor, p.from.epoch})
+			partitions = append(partitions, asked{p, p.turn, p.cursor, p.from.epoch, p.diverged})
 		}
 	}
 	slices.SortFunc(partitions, func(a, b asked) int {
@@ -198,6 +199,9 @@ func (c *copier) pieceOf(a *asked, answer *kmsg.FetchResponseTopicPartition, sta
 	next := &piece{partition: a.partition, turn: a.turn}
 	if a.cursor.isOutside(answer) {
 		next.loss, err = a.cursor.skipTo(start, end, a.number)
+		if err == nil && a.diverged != nil { // the source has only deleted the records that differ
+			return &piece{}, a.diverged
+		}
 		return next, err
 	}
 	if err := c.source.refusal(answer.ErrorCode, nil, "read topic "+a.name); err != nil {

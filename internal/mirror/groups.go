@@ -38,6 +38,8 @@ type readers struct {
 type syncer struct {
 	groups map[string]*syncedGroup
 	queues map[admin.Queue]queueConfigs
+	// compared has the partitions that the copier does not compare, because they are promoted or about to be.
+	compared map[copyPartition]comparison
 }
 
 // syncedGroup is a consumer group of the source.
@@ -88,6 +90,9 @@ func (m *Mirror) syncReaders(ctx context.Context, dryRun bool) {
 	}
 	isQueue := func(g admin.ListedGroup) bool { return g.Type == "share" || g.ProtocolType == "share" }
 	m.findQueues(ctx, r, slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !isQueue(g) }))
+	for name := range r.topics {
+		r.queues[name] = m.matchingQueues(f.mirrors[name], r.queues[name])
+	}
 	groups := m.readGroups(ctx, r, slices.DeleteFunc(listed, isQueue))
 	if len(groups) > 0 {
 		m.writeGroups(ctx, f, groups, dryRun)
@@ -141,7 +146,7 @@ func (r *readers) keepHidden(f *followed) {
 			last := &f.mirrors[topic].Progress
 			queue := slices.IndexFunc(last.Queues, func(q mirrorwire.Queue) bool { return q.Group == name })
 			if queue >= 0 {
-				r.queues[topic] = append(r.queues[topic], last.Queues[queue])
+				r.queues[topic] = withEarlier(r.queues[topic], last.Queues[queue:queue+1])
 			}
 			if queue >= 0 || slices.ContainsFunc(last.Groups, func(g mirrorwire.Group) bool { return g.Name == name }) {
 				r.groups[topic] = append(r.groups[topic], mirrorwire.Group{Name: name, State: mirrorwire.Failing, Why: "the source's user may no longer describe it"})

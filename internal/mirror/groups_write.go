@@ -45,13 +45,12 @@ func (m *Mirror) writeGroups(ctx context.Context, f *followed, groups []*syncedG
 		linked[name] = true
 		state := f.mirrors[name]
 		if state.Promoted() { // later offsets are those of other records
-			r.ends[name] = topicOffsets{at: state.PromotedAt}
-			r.last[name] = r.ends[name]
+			m.comparePromoted(ctx, state)
+			r.ends[name] = m.matchingEnds(state, state.PromotedAt)
+			r.last[name] = topicOffsets{at: state.PromotedAt}
 			continue
 		}
-		if m.copier.healthOf(name, false).diverged {
-			delete(r.ends, name)
-		}
+		r.ends[name] = m.matchingEnds(state, r.ends[name].at)
 		if isOfStreams(name) {
 			r.internal = append(r.internal, name)
 		}

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -142,44 +140,17 @@ func (p *promotion) verify(ctx context.Context, name string) error {
 	for i := range numbers {
 		numbers[i] = int32(i)
 	}
-	return cmp.Or(wait.Each(numbers, anchorsInParallel, func(number int32) error {
-		if err := p.verifyPartition(ctx, place{name, number}); err != nil {
-			return fmt.Errorf("partition %d: %w", number, err)
-		}
-		return nil
-	})...)
-}
-
-func (p *promotion) verifyPartition(ctx context.Context, at place) error {
-	state := p.mirrors[at.topic]
-	end := p.ends[at.topic].at[at.partition]
-	from := p.source.layout.Load().leaderOf(at.topic, state.Source.Topic, at.partition).node
-	to := p.target.layout.Load().leaderOf(at.topic, state.ID, at.partition).node
-	if from < 0 || to < 0 {
-		return errors.New("it has no leader in one of the clusters")
-	}
-	anchor, err := p.target.anchorOf(ctx, to, at, p.starts[at.topic].at[at.partition], end)
-	if err != nil {
-		return err
-	}
-	c := cursorAt(p.starts[at.topic].at[at.partition], end, anchor)
-	if sourceEnd := p.sourceEnds[at.topic].of(int(at.partition)); sourceEnd >= 0 && sourceEnd < end {
-		return c.wentBack(sourceEnd)
-	}
-	for last := int64(-1); (!c.verified() || last < 0 && c.floor > 0) && c.next > last; {
-		last = c.next
-		answer, err := p.source.fetchOne(ctx, from, at, c.next)
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			return nil // the source has deleted what could be compared
-		}
-		if err == nil {
-			_, err = c.convert(answer)
-		}
-		if err != nil {
-			return err
+	errs := wait.Each(numbers, anchorsInParallel, func(number int32) error {
+		return p.compare(ctx, p.mirrors[name], number, p.starts[name].at[number], p.ends[name].at[number])
+	})
+	var first error
+	for number, err := range errs {
+		p.remember(p.mirrors[name], int32(number), err)
+		if first == nil && err != nil && !errors.Is(err, errNothingToCompare) {
+			first = fmt.Errorf("partition %d: %w", number, err)
 		}
 	}
-	return nil
+	return first
 }
 
 // checkReaders returns an error if the offsets of a topic's groups may not have come along.

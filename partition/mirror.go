@@ -30,7 +30,8 @@ func (p *Partition) awaitsRecords(offset int64) bool {
 
 // ProduceCopy is Produce for a mirror. The batch is stored as it is, whatever the topic's configs say, and only at its
 // own base offset. Otherwise it is refused with OUT_OF_ORDER_SEQUENCE_NUMBER. So a batch that is sent twice, or by two
-// programs, does no harm.
+// programs, does no harm. Only a marker with the base offset −1 is stored wherever the copy ends: a forced promotion
+// leaves its gap that way, while a mirror may still be writing.
 func (p *Partition) ProduceCopy(batch []byte, tag int, sink ProduceSink) {
 	if err := p.produceCopy(batch, &pending{acks: AcksAll, tag: tag, sink: sink, base: -1, appendTime: -1}); err != nil {
 		p.refuse(err, tag, sink)
@@ -55,7 +56,8 @@ func (p *Partition) produceCopy(batch []byte, pd *pending) (err error) {
 	if !p.isMirror() {
 		return errNoMirror
 	}
-	if pd.header.BaseOffset != p.mu.proposedEnd {
+	atAnyOffset := pd.header.IsControl() && pd.header.BaseOffset == -1
+	if !atAnyOffset && pd.header.BaseOffset != p.mu.proposedEnd {
 		return protocol.Errorf(kerr.OutOfOrderSequenceNumber, "the batch begins at offset %d, and the copy ends at %d", pd.header.BaseOffset, p.mu.proposedEnd)
 	}
 	return p.proposeBatch(batch, pd)

@@ -124,12 +124,15 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 			return nil, err
 		}
 	}
-	for _, step := range []func(context.Context) error{p.readCopies, p.describe, p.moveQueues} {
+	for _, step := range []func(context.Context) error{p.readCopies, p.describe, p.moveQueues, p.leaveGaps} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
 	done, err := p.call(ctx, p.names, p.DryRun)
+	if !p.DryRun {
+		p.finishGaps(ctx, p.names[:done])
+	}
 	if err == nil && p.Force && !p.DryRun && p.sourceEnds != nil {
 		p.measureAgain(ctx)
 	}
@@ -175,7 +178,10 @@ func (p *promotion) readCopies(ctx context.Context) error {
 	p.ends = p.target.offsets(ctx, highWatermark, p.names)
 	for _, name := range p.names {
 		if err := cmp.Or(p.ends[name].err, p.starts[name].err); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			if !p.Force {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+			_ = p.spare(name, err) // nil with Force
 		}
 	}
 	return nil
@@ -232,7 +238,9 @@ func (p *promotion) measureAgain(ctx context.Context) {
 		if there[name].err != nil || here[name].err != nil || lagOf(there[name].at, p.sourceEnds[name].at) == 0 {
 			continue
 		}
-		result.Ends = here[name].at
+		if !p.needsGap(name) { // otherwise the copy ends where its gap begins
+			result.Ends = here[name].at
+		}
 		result.Missing = lagOf(there[name].at, result.Ends)
 		result.Behind = cmp.Or(result.Behind, new(int64(0)))
 		result.Notes = append(result.Notes, "the source still gets records, and they do not come along: stop its producers")

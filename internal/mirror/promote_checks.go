@@ -40,7 +40,7 @@ func (p *promotion) checkSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	linked := f.linked()
+	linked := slices.DeleteFunc(f.linked(), func(name string) bool { return !slices.Contains(p.names, name) })
 	if err := p.awaitComplete(ctx, linked); err != nil {
 		return err
 	}

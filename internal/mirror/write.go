@@ -48,7 +48,8 @@ type piece struct {
 	batches [][]byte
 	start   int64 // where the copy starts from now on; 0: where it did
 
-	err error
+	storedAt int64 // the base offset of the last batch that the target has confirmed
+	err      error
 }
 
 func (p *piece) isEmpty() bool { return p.loss == nil && len(p.batches) == 0 && p.start == 0 }
@@ -168,6 +169,7 @@ func (w *writer) produce(ctx context.Context, pieces []*piece) {
 				p.err = w.target.refusal(answer.ErrorCode, answer.ErrorMessage, "write and alter topic "+p.name)
 				break
 			}
+			p.storedAt = answer.BaseOffset
 		}
 	}
 }

@@ -1,0 +1,138 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// A job's name is its offset, and workers store names to skip work that was done. The source may have finished jobs that
+// were never copied. So a forced promotion leaves a gap in the offsets, which keeps new jobs from getting their names.
+
+const (
+	// gapOffsets must exceed the number of records that a partition of the source has beyond its copy.
+	gapOffsets = 1_000_000_000
+	// gapTries is how often a gap is sent to a 0.5 broker while a running mirror takes its offset first.
+	gapTries = 100
+	// gapsInParallel is how many topics get their gaps at a time.
+	gapsInParallel = 16
+)
+
+// needsGap reports whether jobs are published to a topic. Elsewhere a gap would only inflate the lag of consumer groups.
+func (p *promotion) needsGap(name string) bool {
+	return p.Force && len(p.queuesOf(name)) > 0 && p.mirrors[name].Configs[setting.TakesDeadLetters] != "true"
+}
+
+// leaveGaps writes the gaps while the topics are still mirrors, so that no producer comes first. p.ends then has the
+// offsets at which the gaps begin. A topic without its gaps is not promoted.
+func (p *promotion) leaveGaps(ctx context.Context) error {
+	names := p.names
+	errs := wait.Each(names, gapsInParallel, func(name string) error {
+		if !p.needsGap(name) {
+			return nil
+		}
+		result := p.results[name]
+		result.Notes = append(result.Notes, fmt.Sprintf("new jobs skip %s offsets, so that none gets the name of a job at the source", units.FormatCount(gapOffsets)))
+		if p.DryRun {
+			return nil
+		}
+		for number := range p.ends[name].at {
+			begin, err := p.leaveGap(ctx, place{name, int32(number)})
+			if err != nil {
+				return fmt.Errorf("leave a gap in partition %d: %w; stop fanfold mirror run, and promote it again", number, err)
+			}
+			p.ends[name].at[number] = begin
+		}
+		return nil
+	})
+	for i, err := range errs {
+		if err != nil {
+			_ = p.spare(names[i], err) // nil with Force
+		}
+	}
+	return nil
+}
+
+// leaveGap returns the offset at which a partition's gap begins.
+func (p *promotion) leaveGap(ctx context.Context, at place) (int64, error) {
+	id := p.mirrors[at.topic].ID
+	node := p.target.layout.Load().leaderOf(at.topic, id, at.partition).node
+	w := &writer{copier: p.copier, node: node}
+	for try := 1; ; try++ {
+		end := p.target.offsetsAt(ctx, node, highWatermark, []place{at})[at]
+		found, err := p.endsWithGap(ctx, node, at, end.at)
+		if err := cmp.Or(end.err, err); err != nil {
+			return 0, err
+		}
+		if found {
+			return end.at - gapOffsets, nil
+		}
+		base := int64(-1) // wherever the copy ends by then
+		if try > 1 {
+			base = end.at // a 0.5 broker needs the exact offset
+		}
+		gap := &piece{
+			partition: &partition{pair: pair{name: at.topic, target: id}, number: at.partition},
+			batches:   [][]byte{record.AppendGapMarker(nil, base, gapOffsets, -1)},
+		}
+		w.produce(ctx, []*piece{gap})
+		if gap.err == nil {
+			return gap.storedAt, nil
+		}
+		if try == gapTries || !errors.Is(gap.err, kerr.OutOfOrderSequenceNumber) {
+			return 0, gap.err
+		}
+	}
+}
+
+// endsWithGap reports whether an interrupted promotion has left its gap already. One that the source has too was copied.
+func (p *promotion) endsWithGap(ctx context.Context, node int32, at place, end int64) (bool, error) {
+	sourceEnd := topicOffsets{at: p.mirrors[at.topic].Progress.Ends}.of(int(at.partition))
+	if end < gapOffsets || end <= max(sourceEnd, p.starts[at.topic].at[at.partition]) {
+		return false, nil
+	}
+	answer, err := p.target.fetchOne(ctx, node, at, end-1)
+	if err != nil {
+		return false, err
+	}
+	h, _ := record.ParseHeader(answer.RecordBatches) // without a batch it is zero
+	return h.IsControl() && h.BaseOffset == end-gapOffsets, nil
+}
+
+// finishGaps marks the gaps of promoted topics as finished in their queues, which count every offset that they have not
+// read as a ready job.
+func (p *promotion) finishGaps(ctx context.Context, names []string) {
+	errs := wait.Each(names, gapsInParallel, func(name string) error {
+		if !p.needsGap(name) {
+			return nil
+		}
+		var spans []jobs.Span
+		for number, begin := range p.ends[name].at {
+			spans = append(spans, jobs.Span{Partition: int32(number), First: begin, Last: begin + gapOffsets - 1})
+		}
+		ctx, cancel := context.WithTimeout(ctx, p.target.Timeout())
+		defer cancel()
+		queues, err := admin.FindQueues(ctx, p.target.Client, queuewire.List{Topic: name})
+		for i := range queues {
+			err = cmp.Or(err, jobs.ChangeSpans(ctx, p.target.Cluster(), queues[i].Key(), spans, queuewire.GiveUp))
+		}
+		return err
+	})
+	for i, err := range errs {
+		if err != nil {
+			result := p.results[names[i]]
+			result.Notes = append(result.Notes, "its queues count the skipped offsets as ready jobs until their workers get there: "+err.Error())
+		}
+	}
+}

@@ -55,6 +55,7 @@ const mirrorPageBytes = 1 << 20
 
 func (m *mirrorCall) list(a *mirrorwire.Answer) {
 	image := m.gate.srv.node.Image()
+	a.KeepsAncestry = mirrorplan.KeepsAncestry(image)
 	bytes := 0
 	for key, d := range image.Definitions(mirrorwire.StatePrefix + m.List.Topic) {
 		name := strings.TrimPrefix(key, mirrorwire.StatePrefix)

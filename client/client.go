@@ -81,6 +81,7 @@ type Client struct {
 	transactors transactors
 	ignored     ignoredFields
 	duplicates  queuewire.DuplicateFinder
+	ancestries  ancestries
 
 	versionChecked atomic.Bool // see checkVersion
 }

@@ -24,22 +24,25 @@ type Store interface {
 // or was published twice with the same ID. An ID counts within its topic, and within the source of
 // an event. Messages without an ID are told apart by their place in the topic. Groups do not disturb
 // each other. A handler that fails runs again, and so does one that has called Nack or Reject.
+// A message that a mirror has copied from another cluster is still the same message.
 //
 // The ID may come from any library or protocol. Only the deduplication id of an SQS or SNS FIFO message does not
 // count, because other messages may have it too: after five minutes, or in another message group.
 func Idempotent(store Store, handler Handler) Handler {
 	_, inMemory := store.(*MemoryStore)
 	return func(ctx context.Context, m *Message) error {
-		id := m.markFor(m.lastingID())
-		if !inMemory {
-			for _, earlier := range m.earlierMarks(id) {
-				if handled, err := marked(ctx, store, earlier); handled || err != nil {
-					return err
-				}
+		topicIDs, err := m.topicIDs(ctx)
+		if err != nil {
+			return err
+		}
+		marks := m.marks(topicIDs, !inMemory)
+		for _, earlier := range marks[1:] {
+			if handled, err := marked(ctx, store, earlier); handled || err != nil {
+				return err
 			}
 		}
 		givenBack := false
-		err := store.Once(ctx, id, func(ctx context.Context) error {
+		err = store.Once(ctx, marks[0], func(ctx context.Context) error {
 			err := handler(ctx, m)
 			if givenBack = err == nil && (m.givenBack() || m.isUndone()); givenBack {
 				return errNoMark
@@ -98,15 +101,11 @@ func (m *Message) isFromSQS(id string) bool {
 
 // markFor returns what a store notes for a message with that id: its group, and a hash, so that the mark fits into
 // any column. Without an id, the message's position counts.
-func (m *Message) markFor(id string) string {
+func (m *Message) markFor(id string, topicID [16]byte) string {
 	var name []byte
 	if id != "" {
 		name = fmt.Appendf(nil, "id %q %q %q", m.Topic, m.Envelope().Source, id)
 	} else { // after a restore from a backup, only the timestamp tells two messages apart
-		var topicID [16]byte
-		if m.in != nil {
-			topicID = m.in.source.topicID()
-		}
 		name = fmt.Appendf(nil, "place %q %x %d %d %d", m.Topic, topicID, m.Partition, m.Offset, m.Time.UnixMilli())
 	}
 	sum := sha256.Sum256(name)
@@ -120,9 +119,26 @@ func (m *Message) markPrefix() string {
 	return m.in.source.group() + "/"
 }
 
-// earlierMarks returns what earlier releases of the library have noted for a message, except for its current mark.
+// marks returns the mark to store for a message, followed by the others that a store may have for it: from the
+// clusters that it was mirrored from, and with earlierReleases from those of the library.
+func (m *Message) marks(topicIDs [][16]byte, earlierReleases bool) (marks []string) {
+	for _, topicID := range topicIDs {
+		found := []string{m.markFor(m.lastingID(), topicID)}
+		if earlierReleases {
+			found = append(found, m.earlierMarks(topicID)...)
+		}
+		for _, mark := range found {
+			if !slices.Contains(marks, mark) {
+				marks = append(marks, mark)
+			}
+		}
+	}
+	return marks
+}
+
+// earlierMarks returns what earlier releases of the library have noted for a message.
 // They took the ID only from the ce_id header, and the first of them did not hash it.
-func (m *Message) earlierMarks(current string) []string {
+func (m *Message) earlierMarks(topicID [16]byte) []string {
 	earlier := *m
 	if m.in != nil && m.ID == idOf(m.Headers) { // otherwise the program has set the ID
 		earlier.ID = m.Header(headerID)
@@ -131,10 +147,7 @@ func (m *Message) earlierMarks(current string) []string {
 	if earlier.ID == "" {
 		unhashed += fmt.Sprintf("%s/%d/%d", m.Topic, m.Partition, m.Offset)
 	}
-	if hashed := m.markFor(earlier.Envelope().ID); hashed != current {
-		return []string{unhashed, hashed}
-	}
-	return []string{unhashed}
+	return []string{unhashed, m.markFor(earlier.Envelope().ID, topicID)}
 }
 
 // MemoryStore remembers messages in this process. It knows nothing about those that were handled

@@ -348,6 +348,8 @@ func (l *lane) call(m *Message) {
 	<-over
 }
 
+func (l *lane) owner() *Client { return l.reader.client }
+
 func (l *lane) group() string { return l.reader.o.Group }
 
 func (l *lane) topicID() [16]byte { return l.idOfTopic }

@@ -77,6 +77,7 @@ type incoming struct {
 
 // source is where a message was delivered from.
 type source interface {
+	owner() *Client
 	group() string
 	topicID() [16]byte
 	deadline(m *incoming) time.Time

@@ -86,6 +86,8 @@ type extension struct {
 	done    chan error // has room for the result
 }
 
+func (d *delivery) owner() *Client { return d.part.member.client }
+
 func (d *delivery) group() string { return d.part.member.group }
 
 func (d *delivery) topicID() [16]byte { return d.topic }

@@ -70,6 +70,8 @@ type follower struct {
 	failure     string          // of the last round
 	copies      map[string]bool // the source's own mirrors, when it last told them
 	noMirrors   bool            // the source is no Fanfold
+
+	ancestries map[mirrorwire.ID]mirrorwire.Ancestry // of the source's promoted mirrors
 }
 
 // sourceConfigs are those of a topic of the source, or why they are not known.
@@ -150,8 +152,10 @@ func (m *Mirror) copiesAtSource(ctx context.Context, f *followed, names []string
 	m.follower.noMirrors = errors.Is(err, mirrorwire.ErrNotServed)
 	if err == nil { // other brokers may fail in any way
 		m.follower.copies = map[string]bool{}
+		m.follower.ancestries = map[mirrorwire.ID]mirrorwire.Ancestry{}
 	}
 	for i := range states {
+		m.follower.ancestries[states[i].ID] = states[i].Ancestry().Recent()
 		m.follower.copies[states[i].Topic] = !states[i].Promoted() && f.mirrors[states[i].Topic] == nil
 	}
 	return m.follower.copies
@@ -225,6 +229,9 @@ func (m *Mirror) send(ctx context.Context, f *followed, changes []mirrorwire.Fol
 			changes[i].Starts[number] = starts[changes[i].Topic].of(number)
 		}
 	}
+	if err := m.addAncestries(ctx, f, changes); err != nil {
+		return err
+	}
 	a, err := m.target.CallMirrors(ctx, mirrorwire.Call{Follow: changes, DryRun: dryRun})
 	if err != nil {
 		return err
@@ -241,6 +248,27 @@ func (m *Mirror) send(ctx context.Context, f *followed, changes []mirrorwire.Fol
 				m.noteChange(f.mirrors[state.Topic], state, f.configs[state.Topic].LeftOut)
 			}
 			f.mirrors[state.Topic] = state
+		}
+	}
+	return nil
+}
+
+// addAncestries gives new mirrors the ancestries of their sources, if the target can store them.
+func (m *Mirror) addAncestries(ctx context.Context, f *followed, changes []mirrorwire.Follow) error {
+	for i := range changes {
+		change := &changes[i]
+		ancestry := m.follower.ancestries[change.Source.Topic]
+		if len(ancestry) == 0 || f.mirrors[change.Topic] != nil {
+			continue
+		}
+		a, err := m.target.CallMirrors(ctx, mirrorwire.Call{List: &mirrorwire.List{Topic: change.Topic}})
+		if err != nil {
+			return err
+		}
+		if a.KeepsAncestry {
+			change.SourceAncestry = ancestry
+		} else {
+			m.noteOnce("%s: jobs from before its promotion at the source get new ids here, unless you upgrade this cluster to 0.6 before you mirror it", change.Topic)
 		}
 	}
 	return nil

@@ -37,6 +37,8 @@ type Queue struct {
 	stored  stored
 	version uint64 // of the definition; 0: there is none
 
+	ancestry queueapi.Ancestry // keeps the ids of mirrored messages
+
 	// These are from stored.Attributes.
 	delay, wait    time.Duration
 	maxBytes       int
@@ -105,7 +107,7 @@ func (g *Gateway) lookUp(name string) *Queue {
 	if !e.Works() {
 		return nil
 	}
-	q := &Queue{Queue: of, Name: g.nameOf(of), Entry: e, rules: g.queues.Config(of)}
+	q := &Queue{Queue: of, Name: g.nameOf(of), Entry: e, rules: g.queues.Config(of), ancestry: d.Ancestry(e.Topic)}
 	definition, _ := d.Get(queueKey + q.Name)
 	q.FIFO, q.version = strings.HasSuffix(q.Name, fifoSuffix), definition.Version
 	q.use(parseStored(definition.Value))

@@ -134,7 +134,8 @@ func derivedID(first queuewire.Origin, deduplicationID []byte) string {
 }
 
 func (q *Queue) place(partition int32, offset, timestamp int64) queuewire.Origin {
-	return queuewire.Origin{Topic: q.Entry.Topic, TopicID: queuewire.TopicIDText(q.Entry.Log.ID), Partition: partition, Offset: offset, Timestamp: timestamp}
+	publishedTo := q.ancestry.PublishedTo(q.Entry.Log.ID, partition, offset)
+	return queuewire.Origin{Topic: q.Entry.Topic, TopicID: queuewire.TopicIDText(publishedTo), Partition: partition, Offset: offset, Timestamp: timestamp}
 }
 
 // sequenceNumber has 20 digits, as at AWS, so that it also grows as text.

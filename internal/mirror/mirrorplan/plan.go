@@ -30,6 +30,11 @@ func Find(image *cluster.Image, t *cluster.Topic) (m mirrorwire.Mirror, found bo
 	return mirrorwire.Mirror{Topic: t.Name, ID: t.ID, Partitions: len(t.Partitions), State: state}, found
 }
 
+// KeepsAncestry reports whether a cluster may store the ancestry of a mirror's source.
+func KeepsAncestry(image *cluster.Image) bool {
+	return image.FeatureLevel() >= mirrorwire.AncestryLevel
+}
+
 // add adds all steps, or none.
 func (p *Plan) add(steps ...cluster.Command) error {
 	if err := p.Image.Validate(&cluster.Together{ID: 1, Steps: steps}); err != nil {
@@ -52,7 +57,10 @@ func (p *Plan) store(t *cluster.Topic, s *mirrorwire.State, more ...cluster.Defi
 // Follow plans a new mirror, or the changes of one. If the topic exists and is no mirror, the caller has seen that it
 // never had a record.
 func (p *Plan) Follow(f *mirrorwire.Follow) error {
-	state := mirrorwire.State{Source: f.Source, CreatedMillis: p.NowMillis, Configs: f.Configs, Starts: f.Starts}
+	state := mirrorwire.State{Source: f.Source, CreatedMillis: p.NowMillis, Configs: f.Configs, Starts: f.Starts, SourceAncestry: f.SourceAncestry.Recent()}
+	if len(f.SourceAncestry) > 0 && !KeepsAncestry(p.Image) {
+		return protocol.Errorf(kerr.UnsupportedVersion, "the ancestry of a mirror needs feature level %d: finish the upgrade of this cluster", mirrorwire.AncestryLevel)
+	}
 	t := p.Image.Topic(f.Topic)
 	if t == nil {
 		return p.create(f, &state)

@@ -53,6 +53,8 @@ type Follow struct {
 	Configs  map[string]string `json:"configs,omitempty"`
 	Unset    []string          `json:"unset,omitempty"` // configs that have their default at the source
 	Replicas int16             `json:"replicas,omitempty"`
+	// SourceAncestry counts only for a new mirror, and needs Answer.KeepsAncestry.
+	SourceAncestry Ancestry `json:"source_ancestry,omitempty"`
 }
 
 // Report stores news of a mirror.
@@ -82,6 +84,8 @@ type Answer struct {
 	Mirrors   []Mirror `json:"mirrors,omitempty"`
 	More      bool     `json:"more,omitempty"`
 	NowMillis int64    `json:"now_ms,omitempty"`
+	// KeepsAncestry says that the cluster has reached AncestryLevel.
+	KeepsAncestry bool `json:"keeps_ancestry,omitempty"`
 }
 
 // Mirror is a topic with its state, or why a call has failed for it.

@@ -14,6 +14,8 @@ const StatePrefix = "mirror/state/"
 type State struct {
 	Source        Source `json:"source"`
 	CreatedMillis int64  `json:"created_ms"`
+	// SourceAncestry is set if the source is itself a promoted mirror, as when a failover is reversed.
+	SourceAncestry Ancestry `json:"source_ancestry,omitempty"`
 	// Configs are those that were last taken over from the source. Only a change there changes them here.
 	Configs map[string]string `json:"configs,omitempty"`
 	// Starts has an offset for each partition. Records below it were gone before the mirror began, or count in Lost. −1

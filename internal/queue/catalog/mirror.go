@@ -14,3 +14,9 @@ func MirrorState(image *cluster.Image, topic string) (_ mirrorwire.State, found 
 	state, _ := mirrorwire.ParseState(d.Value) // only package mirrorplan writes it
 	return state, true
 }
+
+// Ancestry returns the topics from which a topic's records were copied. It is empty if the topic never was a mirror.
+func Ancestry(image *cluster.Image, topic string) mirrorwire.Ancestry {
+	state, _ := MirrorState(image, topic)
+	return state.Ancestry()
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -56,6 +57,7 @@ func (w *Writer) Place(ctx context.Context, k share.Key) (sharehub.Place, error)
 	group, set := w.group(k), w.host.Settings().Share
 	name := group.DeadLetterTopic
 	t, from := image.Topic(name), sharehub.Place{Source: source.Name, Copy: group.CopyDeadLetters, Queue: group.DeadLettersTo != "topic"}
+	from.Ancestry = catalog.Ancestry(image, source.Name)
 	switch {
 	case name == "":
 		return sharehub.Place{}, errors.New("the group has no dead-letter topic any more: set its config errors.deadletterqueue.topic.name")

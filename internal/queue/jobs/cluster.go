@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -84,8 +86,8 @@ type Log struct {
 	Topic      string
 	ID         [16]byte
 	Partitions []Extent // by number
-	// CopyOf is the id of the topic's source, if it is a mirror or was one. Only a node sets it.
-	CopyOf [16]byte
+	// Ancestry is not empty if the topic is a mirror or was one. Only a node sets it.
+	Ancestry mirrorwire.Ancestry
 }
 
 // Extent is which offsets a partition has.
@@ -101,7 +103,12 @@ func (l *Log) IDText() string { return queuewire.TopicIDText(l.ID) }
 
 // isNamedBy reports whether a dead letter with this id of a topic is of this one.
 func (l *Log) isNamedBy(id string) bool {
-	return id == l.IDText() || l.CopyOf != [16]byte{} && id == queuewire.TopicIDText(l.CopyOf)
+	return id == l.IDText() || slices.ContainsFunc(l.Ancestry, func(a mirrorwire.Ancestor) bool { return id == queuewire.TopicIDText(a.Topic) })
+}
+
+// publishedTo returns the id of the topic to which a job was first published, as text.
+func (l *Log) publishedTo(partition int32, offset int64) string {
+	return queuewire.TopicIDText(l.Ancestry.PublishedTo(l.ID, partition, offset))
 }
 
 // Has reports whether the topic has a partition.

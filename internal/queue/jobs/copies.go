@@ -214,6 +214,9 @@ func (l *Letter) copied(log *Log, ordered bool, now time.Time) *kgo.Record {
 		}
 	}
 	dead := queuewire.Origin{TopicID: cmp.Or(l.topicID, log.IDText()), Partition: l.job.Partition, Offset: l.job.Offset, Timestamp: l.published()}
+	if l.hasPlaceIn(log) && len(log.Ancestry.Of(dead.Partition, dead.Offset)) > 0 {
+		dead.TopicID = log.publishedTo(dead.Partition, dead.Offset)
+	}
 	lineage, _ := dead.Lineage(origin)
 	if l.corrected != nil {
 		lineage.Edits++

@@ -26,7 +26,7 @@ type Search struct {
 	at     searchCursor
 
 	n        Node
-	topicID  string
+	log      *Log
 	deadline time.Time
 
 	page  queuewire.FoundJobs
@@ -75,10 +75,10 @@ func NewSearch(ask queuewire.FindJobs) (f *Search, err error) {
 	return f, err
 }
 
-// Run returns the page. topicID is that of the queue's topic.
-func (f *Search) Run(ctx context.Context, n Node, topicID [16]byte) (*queuewire.FoundJobs, error) {
+// Run returns the page. log is the queue's topic, and needs no partitions.
+func (f *Search) Run(ctx context.Context, n Node, log *Log) (*queuewire.FoundJobs, error) {
 	f.n = n
-	f.topicID = queuewire.TopicIDText(topicID)
+	f.log = log
 	f.deadline = time.Now().Add(searchWithin)
 	wanted := Selection{States: f.ask.States}
 	var dead []string
@@ -130,7 +130,7 @@ func (f *Search) query() Query {
 	q := Query{Cursor: f.at.offsets, Most: f.ask.Most - len(f.page.Jobs), Within: max(time.Until(f.deadline), time.Millisecond), Partial: true}
 	q.Selection = Selection{Queue: f.ask.Queue, Key: f.ask.Key, Filter: f.filter}
 	q.Match = func(j *Job) bool {
-		return f.ask.ID == "" || j.hasID(f.ask.ID, f.topicID)
+		return f.ask.ID == "" || j.hasID(f.ask.ID, f.log.publishedTo(j.Name.Partition, j.Name.Offset))
 	}
 	return q
 }

@@ -6,7 +6,9 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 )
 
 type (
@@ -25,6 +27,12 @@ type Definitions struct{ image *cluster.Image }
 
 // Definitions returns the newest ones that this node has.
 func (s *Service) Definitions() Definitions { return Definitions{inner(s).Image()} }
+
+// Ancestry lists the topics from which a mirror's records were copied.
+type Ancestry = mirrorwire.Ancestry
+
+// Ancestry is empty for a topic that never was a mirror.
+func (d Definitions) Ancestry(topic string) Ancestry { return catalog.Ancestry(d.image, topic) }
 
 // CatchUp returns definitions with all changes that any node had confirmed before the call. In a
 // cluster that costs a write to a majority's disks, which callers at the same time share.

@@ -94,9 +94,7 @@ func (v *callerView) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *job
 	}
 	f.TakesDeadLetters = want.Mark && catalog.TakesDeadLetters(t)
 	f.Log = &jobs.Log{Topic: t.Name, ID: t.ID, Partitions: make([]jobs.Extent, len(t.Partitions))}
-	if mirror, was := catalog.MirrorState(inner(s).Image(), t.Name); was {
-		f.Log.CopyOf = mirror.Source.Topic
-	}
+	f.Log.Ancestry = s.Definitions().Ancestry(t.Name)
 	if want.Offsets {
 		v.measure(ctx, f, want)
 	}

@@ -122,7 +122,7 @@ func (s *Service) FindJobs(ctx context.Context, c Caller, find queuewire.FindJob
 	}
 	end()
 	err = s.withNode(ctx, c, find.Queue, func(ctx context.Context, n jobs.Node) (err error) {
-		found, err = search.Run(ctx, n, e.Log.ID)
+		found, err = search.Run(ctx, n, &jobs.Log{Topic: e.Topic, ID: e.Log.ID, Ancestry: s.Definitions().Ancestry(e.Topic)})
 		return err
 	})
 	return found, err

@@ -29,8 +29,9 @@ func trailOf(h *record.Header, r *record.Record) (t queuewire.Trail, ok bool) {
 func (p *Partition) trail(place Place, l share.DeadLetter, h *record.Header, r *sourceRecord, now int64) []byte {
 	t, ok := trailOf(h, &r.Record)
 	if !ok {
+		publishedTo := place.Ancestry.PublishedTo(p.key.Topic, p.key.Partition, l.Offset)
 		t.First = queuewire.Origin{
-			Topic: place.Source, TopicID: queuewire.TopicIDText(p.key.Topic), Partition: p.key.Partition, Offset: l.Offset, Timestamp: max(r.timestamp, -1),
+			Topic: place.Source, TopicID: queuewire.TopicIDText(publishedTo), Partition: p.key.Partition, Offset: l.Offset, Timestamp: max(r.timestamp, -1),
 		}
 		if i := slices.IndexFunc(r.Headers, func(h record.RecordHeader) bool { return string(h.Key) == queuewire.HeaderOrigin }); i >= 0 {
 			t.First = t.First.Unchanged(r.Headers[i].Value)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -40,6 +41,8 @@ type Place struct {
 	Name      string // of the topic
 	Source    string // name of the share partition's topic
 	Copy      bool   // dead letters get the key, value and headers of their records
+	// Ancestry is that of the share partition's topic.
+	Ancestry mirrorwire.Ancestry
 	// Fingerprint is a fingerprint of the topic's configs and of whatever else decides which records it
 	// accepts. When it changes, dead letters that the topic has refused are tried again.
 	Fingerprint string

@@ -16,6 +16,8 @@ var levelReaders = []string{
 	"internal/featurelevel/",     // the state of an upgrade, as operators see it
 	"cmd/fanfold/serve.go",       // a starting node reports an upgrade that is not finalized
 	"internal/queue/attempts.go", // histories, isolation and the ids of takes are new in 0.6
+
+	"internal/mirror/mirrorplan/plan.go", // the ancestry of a mirror's source is new in 0.6
 }
 
 // A node serves only at the feature level of the last release or above. So other code needs a check only for a feature

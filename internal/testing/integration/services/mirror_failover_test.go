@@ -1,12 +1,26 @@
 package services_test
 
 import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
 	"net/http"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/mirror"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
+	"github.com/fanfold/fanfold/protocol/record"
 )
 
 // A producer keeps its id when it follows its address to another cluster.
@@ -71,4 +85,173 @@ func TestMirrorIgnoresPositionsOfARestoredSource(t *testing.T) {
 			})
 		})
 	}
+}
+
+// failOver copies all topics, and promotes them without asking the source.
+func (r *mirrorRig) failOver() {
+	stop := r.run(r.config())
+	r.target.Pass(15 * time.Second)
+	stop()
+	cfg := r.config()
+	cfg.Source = nil
+	_, err := r.promote(cfg, mirror.PromoteOptions{Force: true}, "*")
+	must(r.t, err)
+}
+
+// failBack replaces topics of the source with those of the target.
+func (r *mirrorRig) failBack(topics ...string) {
+	_, err := r.source.Client.Admin.DeleteTopics(r.t.Context(), topics...)
+	must(r.t, err)
+	back := &mirrorRig{t: r.t, source: r.target, target: r.source}
+	back.failOver()
+}
+
+func TestForcedPromotionGivesNewJobsNewNames(t *testing.T) {
+	for name, settings := range map[string]string{
+		"plain":       `{"partitions":1}`,
+		"limited":     `{"partitions":1,"max_length":"5"}`,
+		"drop oldest": `{"partitions":1,"max_length":"5","overflow":"drop-oldest","ttl":"1h"}`,
+		"dedup":       `{"partitions":1,"dedup_window":"1h"}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+				r.source.Call(http.MethodPut, "queues/jobs", settings)
+				must(t, write(r.source.Client, t, "jobs", 0, "a", "b"))
+				r.failOver()
+				r.target.Call(http.MethodPost, "topics/jobs/messages", "new")
+				if got := bounds(r.target, "jobs"); got != "0-1000000003 " {
+					t.Errorf("the topic has the offsets %s", got)
+				}
+				wantThree := func(c *simrig.Rig) {
+					s, err := admin.DescribeQueue(t.Context(), c.Connect(), jobsQueue, false)
+					must(t, err)
+					if *s.Ready != 3 || *s.Dead != 0 {
+						t.Errorf("%d jobs are ready, and %d are dead", *s.Ready, *s.Dead)
+					}
+					c.WantJobs("jobs", "a:1 b:1 new:1 ")
+				}
+				wantThree(r.target)
+				r.failBack("jobs", "dlq.jobs") // the first gap is copied
+				wantThree(r.source)
+			})
+		})
+	}
+}
+
+func TestRepeatedPromotionLeavesOneGap(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.Call(http.MethodPut, "queues/jobs", `{"partitions":1}`)
+		must(t, write(r.source.Client, t, "jobs", 0, "a"))
+		r.run(r.config())
+		r.awaitSame("jobs", 1)
+		r.awaitGroup("jobs", mirror.IsQueue)
+		must(t, sendBatch(r.target, "jobs", true, record.AppendGapMarker(nil, -1, 1e9, -1))) // as an interrupted promotion does
+		promoted, err := r.promote(r.config(), mirror.PromoteOptions{Force: true}, "jobs")
+		must(t, err)
+		if got := bounds(r.target, "jobs"); got != "0-1000000001 " || promoted[1].Ends[0] != 1 {
+			t.Errorf("the topic has the offsets %s after %+v", got, promoted)
+		}
+		r.target.WantJobs("jobs", "a:1 ")
+	})
+}
+
+func TestIdempotentKnowsMirroredJobs(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		var mu sync.Mutex
+		var handled []string
+		handler := client.Idempotent(client.NewMemoryStore(10), func(_ context.Context, m *client.Message) error {
+			mu.Lock()
+			defer mu.Unlock()
+			handled = append(handled, string(m.Value))
+			return nil
+		})
+		work := func(in *simrig.Rig, job string) {
+			in.Call(http.MethodPost, "topics/jobs/messages", job)
+			c, err := client.New(client.Config{Brokers: in.Addresses(), Options: []kgo.Opt{kgo.Dialer(in.ClientHost(2).Dialer())}})
+			must(t, err)
+			defer c.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+			defer cancel()
+			must(t, c.Subscribe(ctx, "jobs", handler, client.Options{}))
+		}
+		r.source.Call(http.MethodPut, "queues/jobs", `{"partitions":1}`)
+		r.source.Call(http.MethodPost, "topics/jobs/messages?delay=1d", "makes the later jobs run again")
+		work(r.source, "first")
+		r.failOver()
+		work(r.target, "second")
+		r.failBack("jobs", "dlq.jobs")
+		work(r.source, "third")
+		if want := []string{"first", "second", "third"}; !slices.Equal(handled, want) {
+			t.Errorf("handled were %q, want %q", handled, want)
+		}
+	})
+}
+
+// callSQS returns the MessageId in the response, if it has one.
+func callSQS(r *simrig.Rig, action, params string) string {
+	r.T.Helper()
+	transport := &http.Transport{DialContext: r.ClientHost(1).Dialer()}
+	defer transport.CloseIdleConnections()
+	host, _, err := net.SplitHostPort(r.Addresses()[0])
+	r.Must(err)
+	req, err := http.NewRequestWithContext(r.T.Context(), http.MethodPost, "http://"+net.JoinHostPort(host, fmt.Sprint(simtest.SQSPort)), strings.NewReader(params))
+	r.Must(err)
+	req.Header.Set("X-Amz-Target", "AmazonSQS."+action)
+	req.Header.Set("Content-Type", "application/x-amz-json-1.0")
+	resp, err := transport.RoundTrip(req)
+	r.Must(err)
+	defer resp.Body.Close()
+	var body struct {
+		Message, MessageID string
+		Messages           []struct{ MessageID string }
+	}
+	r.Must(json.NewDecoder(resp.Body).Decode(&body))
+	if resp.StatusCode != http.StatusOK {
+		r.T.Fatalf("%s: %s", action, body.Message)
+	}
+	if len(body.Messages) > 0 {
+		return body.Messages[0].MessageID
+	}
+	return body.MessageID
+}
+
+func TestMirroredMessageKeepsItsID(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		receive := func(in *simrig.Rig, queue string) string {
+			return callSQS(in, "ReceiveMessage", `{"QueueUrl":"http://localhost/000000000000/`+queue+`","WaitTimeSeconds":20,"VisibilityTimeout":600}`)
+		}
+		r.source.Call(http.MethodPut, "queues/failed", `{"partitions":1}`)
+		r.source.Call(http.MethodPut, "queues/jobs", `{"partitions":1,"max_deliveries":1,"dead_letter_queue":"failed"}`)
+		must(t, write(r.source.Client, t, "jobs", 0, "its id is derived, like that of a FIFO message"))
+		want := receive(r.source, "jobs")
+		r.failOver()
+		if got := receive(r.target, "jobs"); got != want || got == "" {
+			t.Errorf("the id %q became %q", want, got)
+		}
+		r.target.Pass(10 * time.Minute)
+		if got := receive(r.target, "failed"); got != want {
+			t.Errorf("the id %q became %q in the dead-letter queue", want, got)
+		}
+	})
+}
+
+func TestForcedPromotionLeavesOutALeaderlessTopic(t *testing.T) {
+	withMirrors(t, 3, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("good", 1)
+		r.source.CreateTopic("bad", 1)
+		_, err := r.target.Client.Admin.CreateTopic(t.Context(), 1, 1, nil, "bad")
+		must(t, err)
+		stop := r.run(r.config())
+		r.awaitSame("good", 0)
+		r.awaitSame("bad", 0)
+		stop()
+		r.target.LeaderOf("bad").Kill(crashfs.DropAll, true)
+		r.target.Pass(15 * time.Second)
+		promoted, err := r.promote(r.config(), mirror.PromoteOptions{Force: true}, "*")
+		wantError(t, err, "bad is not promoted")
+		if len(promoted) != 1 || promoted[0].Topic != "good" {
+			t.Errorf("promoted: %+v", promoted)
+		}
+		r.target.Mend()
+	})
 }

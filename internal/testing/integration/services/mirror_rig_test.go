@@ -35,7 +35,7 @@ func withMirrors(t *testing.T, nodes int, test func(*testing.T, *mirrorRig)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		start := func() *simrig.Rig {
-			return simrig.Start(t, nil, simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, Static: map[string]string{
+			return simrig.Start(t, nil, simtest.Config{Seed: longtest.Seed(t), Nodes: nodes, SQS: true, Static: map[string]string{
 				"log.retention.check.interval.ms": "1000", "log.cleaner.backoff.ms": "1000", "offsets.retention.check.interval.ms": "1000",
 			}})
 		}

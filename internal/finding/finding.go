@@ -33,14 +33,15 @@ var Severities = []Severity{Problem, Warning, Risk, Note}
 
 // The names of sources. They appear in JSON and in metrics.
 const (
-	Cluster = "cluster" // what the client concludes from the responses of all nodes
-	Disk    = "disk"
-	Clock   = "clock"
-	Tiered  = "tiered_storage"
-	Mirror  = "mirror"
-	Backup  = "backup"
-	Push    = "push"
-	Stall   = "stall"
+	Cluster  = "cluster" // what the client concludes from the responses of all nodes
+	Disk     = "disk"
+	Clock    = "clock"
+	Tiered   = "tiered_storage"
+	Mirror   = "mirror"
+	Backup   = "backup"
+	Push     = "push"
+	Schedule = "schedule"
+	Stall    = "stall"
 )
 
 // Finding is something that an operator should know, with its remedy.
@@ -52,6 +53,8 @@ type Finding struct {
 	// Topic and Group identify the subject, if there is one. Only callers who may describe both see the finding.
 	Topic string `json:"topic,omitempty"`
 	Group string `json:"group,omitempty"`
+	// Name identifies a subject of which a topic can have several, such as a schedule.
+	Name string `json:"name,omitempty"`
 
 	// What describes the finding. It leaves out the node, which readers put in front: "its disk is 97% full".
 	What string `json:"what"`
@@ -101,12 +104,12 @@ func Limit(list []Finding, node int32) []Finding {
 // Merge joins the lists of several nodes. While work moves between two nodes, both may report it, in slightly
 // different words. So only the first list that mentions a subject is used for that subject.
 func Merge(lists [][]Finding) (merged []Finding) {
-	type subject struct{ source, topic, group string }
+	type subject struct{ source, topic, group, name string }
 	reporter := map[subject]int{}
 	for i, list := range lists {
 		for _, f := range list {
 			if f.Node == nil {
-				s := subject{f.Source, f.Topic, f.Group}
+				s := subject{f.Source, f.Topic, f.Group, f.Name}
 				if first, seen := reporter[s]; seen && first != i {
 					continue
 				}

@@ -120,7 +120,7 @@ func (r *Registry) call(s Source) []Finding {
 		}
 	}
 	slices.SortStableFunc(found, func(x, y Finding) int {
-		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Group, y.Group))
+		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Group, y.Group), cmp.Compare(x.Name, y.Name))
 	})
 	return found
 }

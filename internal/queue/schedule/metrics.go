@@ -2,10 +2,12 @@ package schedule
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -49,6 +51,25 @@ func (s *Scheduler) report(e *entry, err error) {
 	case 2:
 		s.cfg.Host.Log.Warn("a schedule cannot publish, and keeps trying", "schedule", e.name, "cause", e.problem)
 	}
+}
+
+// Findings reports this node's schedules that keep failing.
+func (s *Scheduler) Findings() (found []finding.Finding) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, e := range s.mu.entries {
+		if e.failures < 2 { // as for the log
+			continue
+		}
+		if def, err := Find(s.mu.image, name); err == nil {
+			found = append(found, finding.Finding{
+				Severity: finding.Warning, Topic: def.Topic, Name: name,
+				What: fmt.Sprintf("schedule %q cannot publish its jobs: %s", name, e.problem),
+				Fix:  "see the details: fanfold schedule describe " + name,
+			})
+		}
+	}
+	return found
 }
 
 func textOf(err error) string {

@@ -64,6 +64,9 @@ func TestStepsOfTheClock(t *testing.T) {
 		r.wantJobs("hourly", 1)
 		step(-time.Hour)
 		r.wantState("hourly", "failing", "the clock was set back")
+		if n := r.Gauge("fanfold_findings"); n != 1 {
+			r.T.Errorf("the nodes report %v findings for one failing schedule", n)
+		}
 		step(time.Hour)
 		r.wantState("hourly", "active", "")
 		if s := r.do(queuewire.ResetSchedule, "hourly"); s.Outcome != "unchanged" {

@@ -102,6 +102,10 @@ func (a *app) readSecurity() (admin.Security, error) {
 			return s, err
 		}
 		s.User, s.Password = f.user, password
+		file := f.passwordFile
+		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+			s.ReadPassword = func() (string, error) { return readPassword(file) }
+		}
 	}
 	if !from.SASL && f.user == "" {
 		s.User = ""

@@ -20,6 +20,8 @@ import (
 type Security struct {
 	TLS            *tls.Config // nil: no encryption
 	User, Password string      // User is empty if there is no login
+	// ReadPassword, if set, returns the current password for each new connection. Password is used if that fails.
+	ReadPassword func() (string, error)
 	// Mechanism is PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512. If it is empty, the client takes what
 	// the broker offers. It then sends the password itself only through TLS.
 	Mechanism string
@@ -35,11 +37,13 @@ func (s Security) options() []kgo.Opt {
 	if s.User == "" {
 		return nil
 	}
-	auth := scram.Auth{User: s.User, Pass: s.Password}
-	byName := map[string]sasl.Mechanism{
-		"SCRAM-SHA-512": auth.AsSha512Mechanism(), "SCRAM-SHA-256": auth.AsSha256Mechanism(),
-		"PLAIN": plain.Auth{User: s.User, Pass: s.Password}.AsMechanism(),
+	auth := func(context.Context) (scram.Auth, error) {
+		return scram.Auth{User: s.User, Pass: s.currentPassword()}, nil
 	}
+	plainAuth := func(context.Context) (plain.Auth, error) {
+		return plain.Auth{User: s.User, Pass: s.currentPassword()}, nil
+	}
+	byName := map[string]sasl.Mechanism{"SCRAM-SHA-512": scram.Sha512(auth), "SCRAM-SHA-256": scram.Sha256(auth), "PLAIN": plain.Plain(plainAuth)}
 	if s.Mechanism != "" {
 		return []kgo.Opt{kgo.SASL(byName[s.Mechanism])}
 	}
@@ -48,6 +52,16 @@ func (s Security) options() []kgo.Opt {
 		all = append(all, byName["PLAIN"])
 	}
 	return []kgo.Opt{kgo.SASL(all...)}
+}
+
+// currentPassword tolerates a file that is missing or empty for a moment, as it is while it is replaced.
+func (s Security) currentPassword() string {
+	if s.ReadPassword != nil {
+		if password, err := s.ReadPassword(); err == nil {
+			return password
+		}
+	}
+	return s.Password
 }
 
 // Options returns the settings for a client that is not made by Connect.

@@ -86,7 +86,7 @@ func (m *Mirror) checkTopic(ctx context.Context, name string, isMirror bool, sta
 		_, err = m.source.fetchOne(ctx, m.source.layout.Load().topics[name].leaders[0].node, place{name, 0}, ends.at[0])
 	}
 	switch {
-	case state != nil && state.Promoted():
+	case state != nil && state.Promoted() && state.Failure == nil:
 		t.Result = admin.MirrorPromoted
 	case err != nil:
 		t.Result = Refused

@@ -207,7 +207,7 @@ func (r *groupRound) commit(ctx context.Context, g *syncedGroup, offsets map[pla
 func (r *groupRound) judge(g *syncedGroup, want wanted, err error) {
 	ownsIt := func(topic string) bool { return isOfStreams(topic) && strings.HasPrefix(topic, g.Name+"-") }
 	missing := slices.IndexFunc(g.others, func(topic string) bool { return r.followed.left[topic] != nil || r.followed.stopped[topic] })
-	leftOut := slices.IndexFunc(g.others, ownsIt)
+	leftOut := slices.IndexFunc(g.others, func(topic string) bool { return ownsIt(topic) && (!r.promoting || !r.followed.notChosen[topic]) })
 	g.Why = ""
 	switch {
 	case err != nil:

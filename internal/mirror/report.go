@@ -153,7 +153,9 @@ func (m *Mirror) reportOf(ctx context.Context, f *followed, state *mirrorwire.Mi
 	failure := m.addReaders(p, state, last)
 	if state.Promoted() {
 		p.Queues = nil
-		if stray := lagOf(p.Ends, state.PromotedAt); stray > 0 {
+		if state.Failure != nil {
+			p.Problems = append(p.Problems, state.Failure.Text)
+		} else if stray := lagOf(p.Ends, state.PromotedAt); stray > 0 {
 			p.Problems = append(p.Problems, strayText(stray))
 		}
 		return r

@@ -31,6 +31,8 @@ type followed struct {
 	stopped map[string]bool
 	left    map[string]error // the others
 	configs map[string]admin.CarriedConfigs
+	// notChosen has the other mirrors of the source's topics, which another command copies or has promoted.
+	notChosen map[string]bool
 }
 
 // copied returns the topics whose records are copied.
@@ -113,9 +115,12 @@ func (m *Mirror) follow(ctx context.Context, dryRun bool) error {
 	names := m.chosen(source)
 	m.describeConfigs(ctx, source, names)
 	f := &followed{mirrors: map[string]*mirrorwire.Mirror{}, stopped: map[string]bool{}, left: map[string]error{}, configs: map[string]admin.CarriedConfigs{}}
+	f.notChosen = map[string]bool{}
 	for i := range states {
 		if state := &states[i]; m.cfg.Topics.Has(state.Topic) {
 			m.sort(f, source, state)
+		} else if state.Source.Cluster == source.id {
+			f.notChosen[state.Topic] = true
 		}
 	}
 	var changes []mirrorwire.Follow
@@ -177,6 +182,8 @@ func (m *Mirror) sort(f *followed, source *layout, state *mirrorwire.Mirror) {
 		f.stopped[state.Topic] = true
 		if !state.Promoted() {
 			f.refuse(state.Topic, errors.New("the source has deleted it, or may not show it. To keep the copy, promote it with --force; otherwise delete it here"))
+		} else if t != nil && t.err == nil {
+			f.refuse(state.Topic, errReplacedAtSource)
 		}
 	}
 }
@@ -240,7 +247,7 @@ func (m *Mirror) send(ctx context.Context, f *followed, changes []mirrorwire.Fol
 		state := &a.Mirrors[i]
 		switch {
 		case state.Failure != nil:
-			f.refuse(state.Topic, state.Failure)
+			f.refuse(state.Topic, m.explainOriginal(ctx, &changes[i], state.Failure))
 		case !state.Source.Is(changes[i].Source):
 			f.refuse(state.Topic, errors.New("it was promoted here as a copy of another topic: delete it here, or leave it out"))
 		default:

@@ -204,7 +204,7 @@ groups:
           description: "fanfold mirror status says whether it runs, and what holds it back."
 
       - alert: FanfoldMirrorProblem
-        expr: max by (job, namespace, topic) (fanfold_mirror_problems{job="fanfold"}) > 0
+        expr: max by (job, namespace, topic) (fanfold_mirror_problems{job="fanfold"} > 0 or fanfold_mirror_failing_groups{job="fanfold"} > 0 or fanfold_mirror_missed_tombstones{job="fanfold"} > 0)
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -122,6 +122,9 @@ func TestMirrorOfACompactedTopic(t *testing.T) {
 		}
 		r.run(r.config())
 		r.awaitText("prices", "may have keys that were deleted at the source")
+		if r.target.Gauge("fanfold_mirror_missed_tombstones") != 1 {
+			t.Error("the metric does not show the missed tombstones")
+		}
 	})
 }
 

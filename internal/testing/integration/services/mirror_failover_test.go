@@ -12,11 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/mirror"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
@@ -253,5 +255,62 @@ func TestForcedPromotionLeavesOutALeaderlessTopic(t *testing.T) {
 			t.Errorf("promoted: %+v", promoted)
 		}
 		r.target.Mend()
+	})
+}
+
+// wantRefusal checks why `mirror check` refuses the only topic.
+func (r *mirrorRig) wantRefusal(why string) {
+	r.t.Helper()
+	m, err := mirror.New(r.t.Context(), r.config())
+	must(r.t, err)
+	checked, err := m.Check(r.t.Context())
+	must(r.t, err)
+	if got := checked.Topics[0]; got.Result != mirror.Refused || !strings.Contains(got.Why, why) {
+		r.t.Errorf("the check has %+v, want %q", got, why)
+	}
+}
+
+func TestGoingBackReportsWhatIsNotCopied(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 2)
+		must(t, write(r.source.Client, t, "orders", 1, "a", "b"))
+		r.failOver()
+		back := &mirrorRig{t: t, source: r.target, target: r.source}
+		back.wantRefusal("no offsets beyond")
+		must(t, write(r.source.Client, t, "orders", 1, "c", "d", "e"))
+		back.wantRefusal("up to 3 records that the source never got; to save them first, run: fanfold consume orders -p 1 --from 2 -e -o json")
+
+		r.failBack("orders")
+		r.wantRefusal("is not being copied")
+		r.run(r.config())
+		r.awaitText("orders", "is not being copied")
+		_, err := r.target.Client.Admin.DeleteTopics(t.Context(), "orders")
+		must(t, err)
+		r.awaitSame("orders", 2)
+	})
+}
+
+func TestPromotionOfAStreamsInput(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		var offsets kadm.Offsets
+		for _, topic := range []string{"orders", "app-totals-repartition"} {
+			r.source.CreateTopic(topic, 1)
+			must(t, write(r.source.Client, t, topic, 0, "a"))
+			offsets.AddOffset(topic, 0, 1, -1)
+		}
+		must(t, r.source.Client.Admin.CommitAllOffsets(t.Context(), "app", offsets))
+		stop := r.run(r.config("orders"))
+		r.awaitWhy("app", mirrorwire.Failing, "mirror that too")
+		if r.target.Gauge("fanfold_mirror_failing_groups") != 1 {
+			t.Error("the metric does not show the failing group")
+		}
+		_, err := r.promote(r.config("orders"), mirror.PromoteOptions{}, "orders")
+		wantError(t, err, "mirror that too")
+		stop()
+
+		r.run(r.config())
+		r.awaitGroup("app", mirrorwire.Writes)
+		_, err = r.promote(r.config("orders"), mirror.PromoteOptions{}, "orders")
+		must(t, err)
 	})
 }

@@ -1,0 +1,42 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/text/units"
+)
+
+// To reverse a failover, an operator deletes the original topic and mirrors its promoted copy back. This file has
+// the messages that keep those steps from losing records in silence.
+
+var errReplacedAtSource = errors.New("it was promoted here, and the source now has another topic with this name, which is not being copied; " +
+	"once the source has all of this topic's records, delete the topic here to copy it again, or leave it out with --exclude")
+
+// explainOriginal adds to a refusal what a deletion would lose, if the target's topic is the original of the source's.
+func (m *Mirror) explainOriginal(ctx context.Context, change *mirrorwire.Follow, refusal error) error {
+	original := m.target.layout.Load().topics[change.Topic]
+	ancestry := m.follower.ancestries[change.Source.Topic]
+	if original == nil || len(ancestry) == 0 || ancestry[0].Topic != original.id {
+		return refusal
+	}
+	ends := m.target.offsets(ctx, highWatermark, []string{change.Topic})[change.Topic]
+	if ends.err != nil {
+		return fmt.Errorf("%w. It may have records that were never copied, which cannot be counted now: %s", refusal, ends.err.Error())
+	}
+	copied := topicOffsets{at: ancestry[0].Ends}
+	var commands []string
+	for number, end := range ends.at {
+		if from := max(0, copied.of(number)); from < end {
+			commands = append(commands, fmt.Sprintf("fanfold consume %s -p %d --from %d -e -o json", change.Topic, number, from))
+		}
+	}
+	if len(commands) == 0 {
+		return fmt.Errorf("%w. It has no offsets beyond those that were copied before the promotion", refusal)
+	}
+	return fmt.Errorf("%w. Deleting it loses up to %s that the source never got; to save them first, run: %s",
+		refusal, units.Plural(lagOf(ends.at, copied.at), "record"), strings.Join(commands, "; "))
+}

@@ -1,11 +1,14 @@
 package clock
 
 import (
+	"context"
+	"errors"
 	"log/slog"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Clock is the time of one node. It is safe for concurrent use.
@@ -24,29 +27,34 @@ type Clock struct {
 
 // State is the result of the latest comparison. It never changes.
 type State struct {
-	// Agreed reports whether any comparison has succeeded since the node started.
+	// Agreed reports whether the node's time was accepted in a comparison.
 	Agreed bool
 	// Corrected reports whether the node ignores its system clock.
 	Corrected bool
-	// Disputed reports whether the clocks of the running nodes differ, and no majority agrees.
-	Disputed bool
-	// Uncertainty is how much earlier the true time may be. Delays must allow for it. It is zero once the time is agreed.
-	Uncertainty time.Duration
+	// Doubt is zero unless other nodes contradict this node's time, and no majority decides.
+	Doubt Doubt
 	// Jump is the unconfirmed jump forward that currently postpones deletions, or zero.
 	Jump Jump
 
-	created time.Time     // as in Clock
-	origin  time.Time     // of the node's time
-	system  time.Time     // the origin of the system clock at the comparison
-	skew    time.Duration // see Skew
-	alone   bool          // the cluster has no other node
-	changed chan struct{} // see Changed
+	created  time.Time     // as in Clock
+	origin   time.Time     // of the node's time
+	system   time.Time     // the origin of the system clock at the comparison
+	skew     time.Duration // see Skew
+	compared bool          // a comparison has had a result since the node started
+	alone    bool          // the cluster has no other node
+	changed  chan struct{} // see Changed
 }
+
+// Doubt says how much earlier or later than the node's time the true time may be.
+type Doubt struct{ Earlier, Later time.Duration }
+
+// Range returns the difference between the latest and the earliest possible time.
+func (d Doubt) Range() time.Duration { return d.Earlier + d.Later }
 
 // Jump is a step of the node's time that no majority has confirmed.
 type Jump struct {
 	By time.Duration
-	To time.Time // the node's time right after the step
+	To time.Time // the node's time right after the step, as exact as a timestamp
 
 	ends time.Duration // when deletions resume, counted from the creation of the Clock
 }
@@ -73,6 +81,32 @@ func (c *Clock) Now() time.Time {
 	return c.stateAt(now).At(now)
 }
 
+// Timestamp returns the time for a record that cannot be refused, such as a dead letter. In doubt that is the latest
+// possible time, because a record with an early timestamp would be deleted too soon.
+func (c *Clock) Timestamp() time.Time {
+	now := time.Now()
+	s := c.stateAt(now)
+	return s.At(now).Add(s.Doubt.Later)
+}
+
+// ErrUnknown is the error of CheckedTimestamp.
+var ErrUnknown = errors.New("this node cannot confirm the time with the other nodes; see: fanfold cluster status")
+
+// CheckedTimestamp returns the time for a new job. After a jump of the system clock it waits for the comparison,
+// because the machine may have been suspended, and then the node's time is behind.
+func (c *Clock) CheckedTimestamp(ctx context.Context) (time.Time, error) {
+	began := time.Now()
+	for now := began; ; now = time.Now() {
+		s := c.stateAt(now)
+		if s.compared && !c.hasJumped(s, now) && s.Doubt.Range() <= MaxTimestampError {
+			return s.At(now).Add(s.Doubt.Later), nil
+		}
+		if now.Sub(began) >= respondWithin || !wait.For(ctx, retryPause) {
+			return time.Time{}, ErrUnknown
+		}
+	}
+}
+
 // At converts a result of time.Now to the node's time. The zero time stays zero.
 func (c *Clock) At(t time.Time) time.Time {
 	if t.IsZero() {
@@ -83,7 +117,10 @@ func (c *Clock) At(t time.Time) time.Time {
 
 // MayDelete reports whether the time is certain enough to delete something because of its age. Call it after
 // Now, so that a jump between the two calls is noticed.
-func (c *Clock) MayDelete() bool { return c.State().ProtectsBefore() == 0 }
+func (c *Clock) MayDelete() bool {
+	s := c.State()
+	return s.IsKnown() && s.Jump.By == 0
+}
 
 // State returns the current state.
 func (c *Clock) State() *State { return c.stateAt(time.Now()) }
@@ -95,8 +132,7 @@ func (c *Clock) Latest() *State { return c.state.Load() }
 // first request after a laptop wakes already sees the new time.
 func (c *Clock) stateAt(now time.Time) *State {
 	s := c.state.Load()
-	steady := c.originAt(now).Sub(s.system).Abs() < resolution
-	if steady && !s.Jump.isOver(now.Sub(c.created)) {
+	if !c.hasJumped(s, now) && !s.Jump.isOver(now.Sub(c.created)) {
 		return s
 	}
 	if s.alone {
@@ -104,6 +140,11 @@ func (c *Clock) stateAt(now time.Time) *State {
 	}
 	c.CompareSoon()
 	return s
+}
+
+// hasJumped reports whether the system clock has been set since the comparison that led to s.
+func (c *Clock) hasJumped(s *State, now time.Time) bool {
+	return c.originAt(now).Sub(s.system).Abs() >= resolution
 }
 
 // originAt returns the origin of the system clock. now must be the current result of time.Now.
@@ -134,22 +175,27 @@ func (s *State) Since(earlier *State) time.Duration { return s.origin.Sub(earlie
 // Skew returns how far the system clock is ahead of the cluster's time. It is negative if the system clock is behind.
 func (s *State) Skew() time.Duration { return s.skew }
 
-// ProtectsBefore returns a time in Unix milliseconds. The age of anything older is uncertain, so it must not be deleted
-// because of its age. The result is 0 if nothing is protected.
-func (s *State) ProtectsBefore() int64 {
-	switch {
-	case !s.Agreed:
-		return math.MaxInt64
-	case s.Jump.By > 0:
-		return s.Jump.To.UnixMilli()
+// IsKnown reports whether the time is agreed, and no other node contradicts it.
+func (s *State) IsKnown() bool { return s.Agreed && s.Doubt == Doubt{} }
+
+// Expiry returns when something expires that was created at one time, and would normally expire at another.
+// An unconfirmed jump does not count towards its age. While the time is unknown, nothing expires.
+func (s *State) Expiry(created, normally time.Time) (at time.Time, expires bool) {
+	if s.Jump.By > 0 && created.Before(s.Jump.To) {
+		return normally.Add(s.Jump.By), s.IsKnown()
 	}
-	return 0
+	return normally, s.IsKnown()
+}
+
+// SameExpiries reports whether Expiry has the same results in both states.
+func (s *State) SameExpiries(other *State) bool {
+	return s.IsKnown() == other.IsKnown() && s.Jump == other.Jump
 }
 
 // DeletionsResume returns when the postponement after Jump ends.
 func (s *State) DeletionsResume() time.Time { return s.origin.Add(s.Jump.ends) }
 
-// Changed returns a channel that is closed when the node's time is stepped, or Uncertainty or ProtectsBefore changes.
+// Changed returns a channel that is closed when the node's time is stepped, or Doubt or Expiry changes.
 func (s *State) Changed() <-chan struct{} { return s.changed }
 
 func (j Jump) isOver(elapsed time.Duration) bool { return j.By > 0 && elapsed >= j.ends }

@@ -19,6 +19,7 @@ type machine struct {
 	down       atomic.Bool
 	slow       atomic.Bool // it is alive, and responds too late
 	onlyVoter  atomic.Bool
+	delay      atomic.Int64 // of the responses to this machine
 	logged     strings.Builder
 }
 
@@ -48,10 +49,11 @@ func (m *machine) HearsMajority() bool {
 func (m *machine) AskTime(node int32, done func([]byte, error)) {
 	other := (*m.all)[node]
 	if other.slow.Load() {
-		time.AfterFunc(5*time.Second, func() { done(nil, errors.New("timeout")) })
+		time.AfterFunc(2*respondWithin, func() { done(nil, errors.New("timeout")) })
 		return
 	}
-	done(other.Response(), nil)
+	response := other.Response()
+	time.AfterFunc(time.Duration(m.delay.Load()), func() { done(response, nil) })
 }
 
 // withMachines runs a test in virtual time. The machines compare their clocks for the first time after a second.
@@ -106,7 +108,11 @@ func TestOneWrongClockNeverTakesEffect(t *testing.T) {
 					settle()
 					m[0].want(t, 0, true)
 					m[2].want(t, 0, true)
-					if s := m[0].State(); s.Skew() != step || s.Corrected != (step != 0) {
+					if strings.HasPrefix(name, "both") { // a wrong clock and a suspended machine look the same
+						if _, err := m[0].CheckedTimestamp(t.Context()); (err != nil) != (step != 0) {
+							t.Errorf("after a step to %v without a comparison: %v", step, err)
+						}
+					} else if s := m[0].State(); s.Skew() != step || s.Corrected != (step != 0) {
 						t.Errorf("after a step to %v the skew is %v, and Corrected is %v", step, s.Skew(), s.Corrected)
 					}
 				}
@@ -146,10 +152,11 @@ func TestStartWithoutMajority(t *testing.T) {
 		m[2].down.Store(true)
 		m[0].want(t, -time.Hour, false)
 		time.Sleep(2 * Postponement)
+		m[0].want(t, -time.Hour, false)
+		m[1].want(t, 0, false)
 		for _, one := range m[:2] {
-			one.want(t, 0, false)
-			if s := one.State(); !s.Disputed || s.Uncertainty != time.Hour {
-				t.Errorf("the state is %+v", s)
+			if _, err := one.CheckedTimestamp(t.Context()); err == nil || time.Until(one.Timestamp()) != 0 {
+				t.Errorf("the state is %+v", one.State())
 			}
 		}
 		m[2].down.Store(false)
@@ -200,6 +207,49 @@ func TestLastOfTwoNodesActsAsASingleNode(t *testing.T) {
 		m[0].set(time.Hour)
 		settle()
 		m[0].want(t, time.Hour, false)
+		m[1].down.Store(false)
+		settle()
+		m[0].want(t, 0, true)
+	})
+}
+
+func TestIgnoredClockStaysIgnoredWhenThePeerStops(t *testing.T) {
+	withMachines(t, make([]time.Duration, 2), func(t *testing.T, m []*machine) {
+		settle()
+		m[0].onlyVoter.Store(true)
+		m[0].set(time.Hour)
+		settle()
+		m[1].down.Store(true)
+		settle()
+		m[0].want(t, 0, true)
+	})
+}
+
+func TestStartBehindASlowLink(t *testing.T) {
+	withMachines(t, []time.Duration{-time.Hour, 0, 0}, func(t *testing.T, m []*machine) {
+		m[0].delay.Store(int64(2 * time.Second))
+		if at, err := m[0].CheckedTimestamp(t.Context()); err != nil || time.Since(at).Abs() > time.Second {
+			t.Errorf("the timestamp is %v old: %v", time.Since(at), err)
+		}
+	})
+}
+
+// To a virtual machine that was paused with both of its clocks, it looks as if the others had jumped.
+func TestTwoAgreedTimesAreBothInDoubt(t *testing.T) {
+	withMachines(t, make([]time.Duration, 3), func(t *testing.T, m []*machine) {
+		settle()
+		m[0].down.Store(true)
+		m[1].set(time.Hour)
+		m[2].set(time.Hour)
+		settle()
+		m[2].down.Store(true)
+		m[0].down.Store(false)
+		settle()
+		m[0].want(t, 0, false)
+		m[1].want(t, time.Hour, false)
+		m[0].set(time.Hour)
+		settle()
+		m[0].want(t, time.Hour, true)
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 
 const (
 	compareEvery  = time.Second
-	respondWithin = time.Second
+	respondWithin = 5 * time.Second
 	// retryPause is the least time between two comparisons.
 	retryPause = 20 * time.Millisecond
 )
@@ -69,7 +69,7 @@ type reading struct{ system, agreed time.Time }
 func (c *Clock) Response() []byte {
 	now := time.Now()
 	response := binary.AppendVarint(nil, c.systemOrigin().Add(now.Sub(c.created)).UnixMilli())
-	if s := c.stateAt(now); s.Agreed && s.Jump.By == 0 {
+	if s := c.stateAt(now); s.isConfirmed() {
 		response = binary.AppendVarint(response, s.At(now).UnixMilli())
 	}
 	return response
@@ -94,9 +94,10 @@ func (c *Clock) compare(ctx context.Context, cluster Cluster) *State {
 	if len(others) == 0 {
 		return c.apply(onlyThisNode)
 	}
-	ctx, cancel := context.WithTimeout(ctx, respondWithin)
-	defer cancel()
+	timeout := time.NewTimer(respondWithin)
+	defer timeout.Stop()
 	readings := make(chan reading, len(others))
+	began := time.Now()
 	asked := 0
 	for _, node := range others {
 		if cluster.Alive(node) {
@@ -105,21 +106,30 @@ func (c *Clock) compare(ctx context.Context, cluster Cluster) *State {
 		}
 	}
 	result := comparison{nodes: len(others) + 1}
-	for range asked {
-		var r reading
+	for pending := asked; pending > 0; pending-- {
 		select {
-		case r = <-readings:
+		case r := <-readings:
+			result.add(r)
+			if !r.system.IsZero() { // a frozen node must not hold up the publishes that wait for this round
+				timeout.Reset(resolution + time.Since(began))
+			}
+		case <-timeout.C:
+			pending = 0
 		case <-ctx.Done():
-		}
-		if !r.system.IsZero() {
-			result.systems = append(result.systems, r.system)
-		}
-		if !r.agreed.IsZero() {
-			result.agreed = append(result.agreed, r.agreed)
+			pending = 0
 		}
 	}
 	result.complete = len(result.systems) == asked && cluster.HearsMajority()
 	return c.apply(result)
+}
+
+func (c *comparison) add(r reading) {
+	if !r.system.IsZero() {
+		c.systems = append(c.systems, r.system)
+	}
+	if !r.agreed.IsZero() {
+		c.agreed = append(c.agreed, r.agreed)
+	}
 }
 
 // ask sends one reading to a channel that has capacity for it. The reading is empty if the request fails.
@@ -130,7 +140,15 @@ func (c *Clock) ask(cluster Cluster, node int32, readings chan<- reading) {
 		if err != nil || roundTrip > respondWithin {
 			response = nil
 		}
-		readings <- parseResponse(response, sent+roundTrip/2)
+		r := parseResponse(response, sent+roundTrip/2)
+		// The other node has read its clocks at some moment within the round trip, so a smaller difference means nothing.
+		own := c.Latest().origin
+		for _, origin := range []*time.Time{&r.system, &r.agreed} {
+			if origin.Sub(own).Abs() <= roundTrip/2 {
+				*origin = own
+			}
+		}
+		readings <- r
 	})
 }
 
@@ -140,7 +158,7 @@ func (c *Clock) apply(result comparison) *State {
 	defer c.mu.Unlock()
 	before := c.state.Load()
 	after := before.next(result, c.systemOrigin(), time.Since(c.created))
-	if after.Since(before) != 0 || after.Uncertainty != before.Uncertainty || after.ProtectsBefore() != before.ProtectsBefore() {
+	if after.Since(before) != 0 || after.Doubt != before.Doubt || !after.SameExpiries(before) {
 		after.changed = make(chan struct{})
 		defer close(before.changed)
 	}
@@ -158,7 +176,7 @@ func (c *Clock) logChange(before, after *State) {
 	case step.Abs() > Tolerance && before.Agreed:
 		c.log.Warn("the cluster's time has jumped, and this node follows it", "by", step)
 	}
-	if after.Jump.By == 0 && before.Jump.By > 0 {
+	if after.Jump.By == 0 && before.Jump.By > 0 && after.IsKnown() {
 		c.log.Info("expiry and retention have resumed after the jump of the system clock")
 	}
 	switch {
@@ -167,7 +185,7 @@ func (c *Clock) logChange(before, after *State) {
 	case before.Corrected && !after.Corrected:
 		c.log.Info("the system clock agrees with the cluster's time again")
 	}
-	if after.Disputed && !before.Disputed {
-		c.log.Warn("the system clocks of the running nodes differ, and no majority agrees; check the time synchronization of all machines")
+	if after.Doubt.Range() > 0 && before.Doubt.Range() == 0 {
+		c.log.Warn("the running nodes disagree about the time, and no majority decides; correct the wrong clock, or start the nodes that are down", "difference", after.Doubt.Range())
 	}
 }

@@ -10,8 +10,10 @@ const (
 	Tolerance = 3 * time.Second
 	// Postponement is how long deletions wait after an unconfirmed jump, so that a wrong clock can be set back.
 	Postponement = 10 * time.Minute
-	// resolution is the largest error of another node's reading, which is taken at some moment within the round trip.
-	resolution = respondWithin / 2
+	// MaxTimestampError is how wrong the timestamp of a new job may possibly be before the job is refused.
+	MaxTimestampError = time.Minute
+	// resolution is the smallest change that is not put down to an inexact reading.
+	resolution = 500 * time.Millisecond
 )
 
 // comparison is what one round has learned about the other nodes.
@@ -25,46 +27,50 @@ type comparison struct {
 
 var onlyThisNode = comparison{nodes: 1, complete: true}
 
-// next returns the state after a comparison, by the three rules in the package comment. system is the origin of this
+// next returns the state after a comparison, by the rules in the package comment. system is the origin of this
 // node's system clock, and elapsed is the age of the Clock.
 func (s State) next(c comparison, system time.Time, elapsed time.Duration) State {
-	all := append(slices.Clone(c.systems), system)
-	common := median(all) // if a majority agrees, the median is one of its clocks
-	agreeing := 0
-	for _, origin := range all {
-		if origin.Sub(common).Abs() <= Tolerance {
-			agreeing++
-		}
+	s.alone = c.nodes == 1
+	if len(c.systems) == 0 && !c.complete { // nobody has responded, so nothing was learned
+		return s
 	}
 	s.system = system
-	s.alone = c.nodes == 1
-	s.Disputed = false
+	s.compared = true
 	if s.Jump.isOver(elapsed) {
 		s.Jump = Jump{}
 	}
+	all := append(slices.Clone(c.systems), system)
+	common := median(all) // if a majority agrees, the median is one of its clocks
+	agreeing := countNear(all, common)
 	switch {
 	case agreeing > c.nodes/2 && !s.alone:
 		s.Jump = Jump{}
 		s.follow(common)
-	case agreeing == len(all) && c.complete && (s.Agreed || len(c.agreed) == 0):
-		s.noteJump(system.Sub(s.origin)+s.Uncertainty, elapsed)
-		s.follow(system)
-	case !s.Agreed && len(c.agreed) > 0:
+	case !s.isConfirmed() && len(c.agreed) > 0:
+		s.Jump = Jump{}
 		s.follow(median(c.agreed))
-	case !s.Agreed && agreeing < len(all):
-		s.Disputed = true
-		s.span(all[0], all[len(all)-1])
+	case s.alone, agreeing == len(all) && c.complete && !s.Corrected:
+		s.noteJump(system.Sub(s.origin)+s.Doubt.Earlier, elapsed)
+		s.follow(system)
+	case !s.isConfirmed():
+		s.follow(system)
+		s.Agreed = false
+		s.Jump = Jump{}
+		s.doubt(c.systems)
 	default:
-		s.Disputed = agreeing < len(all)
 		s.compareWith(s.origin)
+		s.doubt(c.agreed)
 	}
 	return s
 }
 
+// isConfirmed reports whether the node's time is good enough to keep without a majority, and to give to other nodes.
+func (s *State) isConfirmed() bool { return s.Agreed && s.Jump.By == 0 }
+
 // follow sets the node's time to the system clock if that is close to the cluster's time, and to the cluster's otherwise.
 func (s *State) follow(cluster time.Time) {
 	s.Agreed = true
-	s.Uncertainty = 0
+	s.Doubt = Doubt{}
 	s.compareWith(cluster)
 	target := s.system
 	noise := time.Millisecond
@@ -77,14 +83,16 @@ func (s *State) follow(cluster time.Time) {
 	}
 }
 
-// span is for a node that only knows the time to lie between two clocks. It takes the later one, because a job whose
-// timestamp is too early would expire as soon as the time is known.
-func (s *State) span(earliest, latest time.Time) {
-	if latest.Sub(s.origin).Abs() > resolution || (latest.Sub(earliest)-s.Uncertainty).Abs() > resolution {
-		s.origin = latest
-		s.Uncertainty = latest.Sub(earliest)
+// doubt records how far other nodes' times, which are as credible as this node's, contradict it.
+func (s *State) doubt(others []time.Time) {
+	s.Doubt = Doubt{}
+	for _, other := range others {
+		// Two nodes can be on opposite sides of the majority's time. Rounding keeps the result the same between rounds.
+		if later := other.Sub(s.origin).Round(time.Second); later.Abs() > 2*Tolerance {
+			s.Doubt.Later = max(s.Doubt.Later, later)
+			s.Doubt.Earlier = max(s.Doubt.Earlier, -later)
+		}
 	}
-	s.skew = s.system.Sub(latest)
 }
 
 // compareWith measures the system clock against the cluster's time. A corrected clock must come well within the
@@ -109,11 +117,21 @@ func (s *State) noteJump(step, elapsed time.Duration) {
 		s.Jump = Jump{}
 		return
 	}
-	s.Jump = Jump{By: total, To: s.system.Add(elapsed), ends: elapsed + Postponement}
+	s.Jump = Jump{By: total, To: s.system.Add(elapsed).Truncate(time.Millisecond), ends: elapsed + Postponement}
 }
 
 // median sorts its argument. Of two middle values it returns the earlier one.
 func median(times []time.Time) time.Time {
 	slices.SortFunc(times, time.Time.Compare)
 	return times[(len(times)-1)/2]
+}
+
+// countNear counts the times that agree with one time.
+func countNear(times []time.Time, t time.Time) (count int) {
+	for _, other := range times {
+		if other.Sub(t).Abs() <= Tolerance {
+			count++
+		}
+	}
+	return count
 }

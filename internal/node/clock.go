@@ -19,7 +19,7 @@ const ClockCall = 231
 
 // agreeWithin is how long a starting node waits for an agreed time. After that it serves anyway,
 // but deletes nothing because of its age.
-const agreeWithin = 3 * time.Second
+const agreeWithin = 5 * time.Second
 
 // Clock returns the node's source of wall-clock time.
 func (n *Node) Clock() *clock.Clock { return n.opts.Clock }
@@ -44,17 +44,14 @@ func (n *Node) clockFindings() (found []finding.Finding) {
 	}
 	s := n.Clock().State()
 	switch {
-	case !s.Agreed:
-		add(finding.Risk, "it has not agreed on the time with the other nodes, so expiry, retention and schedules are postponed", checkAll)
+	case !s.IsKnown():
+		add(finding.Risk, doubtText(s.Doubt), checkAll)
 	case s.Corrected:
 		direction := "ahead of"
 		if s.Skew() < 0 {
 			direction = "behind"
 		}
 		fix := "correct the machine's clock, and check its time synchronization; the node needs no restart"
-		if s.Disputed {
-			fix = checkAll
-		}
 		add(finding.Risk, fmt.Sprintf("its system clock is %s %s the cluster's time, and is ignored", spanText(s.Skew()), direction), fix)
 	}
 	if s.Jump.By > 0 {
@@ -63,6 +60,18 @@ func (n *Node) clockFindings() (found []finding.Finding) {
 			"this is normal after sleep; if the time is wrong, correct it now, and do not restart the node before that")
 	}
 	return found
+}
+
+func doubtText(d clock.Doubt) string {
+	cause := "it has not agreed on the time with the other nodes"
+	if d.Range() > 0 {
+		cause = "its time differs from another node's by " + spanText(d.Range()) + ", and no majority decides"
+	}
+	effect := ", so it postpones expiry, retention and schedules"
+	if d.Range() > clock.MaxTimestampError {
+		effect += ", and refuses new HTTP, SQS, SNS and AMQP messages"
+	}
+	return cause + effect
 }
 
 func spanText(d time.Duration) string {

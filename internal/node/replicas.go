@@ -114,7 +114,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 	if err := n.beforeOpen(ctx, p, meta, r, s); err != nil {
 		cannot(err)
 	}
-	r.part = partition.New(identity, s.partition, n.Clock().Now, func() {
+	r.part = partition.New(identity, s.partition, n.Clock().Timestamp, func() {
 		n.suspects.add(r)
 		n.replicaChanged()
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
@@ -69,6 +70,33 @@ func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, bat
 	}
 }
 
+// Timestamp returns the time for a batch that is about to be published.
+func (s *Service) Timestamp(ctx context.Context) (time.Time, error) {
+	now, err := s.host.Clock().CheckedTimestamp(ctx)
+	if err != nil {
+		return now, protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: %v", err)
+	}
+	return now, nil
+}
+
+// refuseWrongTime reports whether it has refused a batch because of its timestamp. A node whose virtual machine was
+// paused with both of its clocks cannot know that its time is behind, so only the leader can notice that.
+func (s *Service) refuseWrongTime(batch []byte, done func(peercall.PublishAnswer, error)) bool {
+	h, err := record.ParseHeader(batch)
+	age := s.host.Now().Sub(time.UnixMilli(h.MaxTimestamp))
+	if err != nil || age.Abs() <= clock.MaxTimestampError { // the partition reports a malformed batch
+		return false
+	}
+	const text = "the time of the node that received it differs from the leader's by %v"
+	if age < 0 { // the sender tries again, because this node may be about to follow the same jump
+		done(peercall.PublishAnswer{}, protocol.Errorf(kerr.NotLeaderForPartition, text, -age.Round(time.Second)))
+		return true
+	}
+	refusal := protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: "+text+"; try again", age.Round(time.Second))
+	done(peercall.PublishAnswer{Result: peercall.Encode(nil, refusal)}, nil)
+	return true
+}
+
 // AwaitLeader waits as Publish does until a partition has a leader.
 func (s *Service) AwaitLeader(ctx context.Context, topic [16]byte, number int32) error {
 	if s.HasLeader(topic, number) {
@@ -97,6 +125,9 @@ const (
 )
 
 func (s *Service) answerPublish(req peercall.PublishRequest, r node.Replica, done func(peercall.PublishAnswer, error)) {
+	if s.refuseWrongTime(req.Batch, done) {
+		return
+	}
 	sink := &publishSink{node: s.node, done: done, redrives: Headers(req.Headers)&OriginHeader != 0}
 	if req.Headers != 0 {
 		sink.result = []byte{byte(Headers(req.Headers) & s.ignoredHeaders(req.Key))}

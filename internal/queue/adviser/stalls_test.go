@@ -11,7 +11,7 @@ import (
 
 func TestStallIsLoggedAtItsStartAndItsEnd(t *testing.T) {
 	var log strings.Builder
-	a := &Adviser{host: &host.Host{Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))}}
+	a := &Adviser{host: host.New(nil, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})))}
 	var before []queuewire.Stall
 	for _, now := range [][]queuewire.Stall{nil, {{Topic: "emails", Reason: "first"}}, {{Topic: "emails", Reason: "later"}}, nil, nil} {
 		a.logStalls("senders", before, now)

@@ -27,8 +27,12 @@ func TestStallInLists(t *testing.T) {
 		}
 	}
 	active := map[string]*advice.Advice{"emails": {State: advice.Stuck, Consumers: 1, Stalls: []queuewire.Stall{stall}}}
-	troubles := Summarize(t.Context(), nil, []QueueState{*state(5, false)}, active)[0].Troubles
+	troubles := Summarize(t.Context(), onlyClock{}, []QueueState{*state(5, false)}, active)[0].Troubles
 	if len(troubles) != 1 || troubles[0].Kind != Stalled || !troubles[0].Grave || troubles[0].Told != "look" {
 		t.Errorf("the troubles are %+v", troubles)
 	}
 }
+
+type onlyClock struct{ Cluster }
+
+func (onlyClock) Now() time.Time { return time.Now() }

@@ -370,13 +370,17 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 		return none, err
 	}
 	defer memory.Release()
+	timestamp, err := p.queues.Timestamp(ctx)
+	if err != nil {
+		return none, err
+	}
 	b, pooled := builders.Get().(*record.Builder), true
 	if p.redriven != 0 && bytes > batchBytes {
 		b, _ = record.NewBuilder(record.Snappy, 0) // only a level can be wrong
 		pooled = false
 	}
 	b.Reset()
-	now, asked := p.queues.WallClock().Now().UnixMilli(), queue.Headers(0)
+	now, asked := timestamp.UnixMilli(), queue.Headers(0)
 	if p.redriven != 0 {
 		now, asked = p.redriven, queue.OriginHeader
 	}

@@ -17,7 +17,7 @@ func (s *Scheduler) Now() time.Time { return s.cfg.Hub.Wall() }
 // agreedNow returns the time once the node has an agreed one. One job from a clock that is far ahead would
 // silence its schedule until that time.
 func (s *Scheduler) agreedNow() (time.Time, error) {
-	if !s.cfg.Host.Clock().State().Agreed {
+	if !s.cfg.Host.Clock().State().IsKnown() {
 		return time.Time{}, errNoAgreedTime
 	}
 	return s.Now(), nil

@@ -15,15 +15,18 @@ func (h *Hub) now() time.Time {
 }
 
 // Wall returns the time by which delays end and jobs expire: the node's time, plus what Advance has added.
-func (h *Hub) Wall() time.Time { return h.timestamp().Add(time.Duration(h.ahead.Load())) }
+// In doubt it is the earliest possible time, so that no job runs early.
+func (h *Hub) Wall() time.Time {
+	s := h.cfg.Clock().State()
+	return s.At(time.Now()).Add(time.Duration(h.ahead.Load()) - s.Doubt.Earlier)
+}
 
 // timestamp returns the time for a new record.
-func (h *Hub) timestamp() time.Time { return h.cfg.Clock().Now() }
+func (h *Hub) timestamp() time.Time { return h.cfg.Clock().Timestamp() }
 
-// wallOffset returns what a share partition has to add to now to get its wall-clock time. If the time is uncertain,
-// that is the earliest possible one, so that no job runs early.
+// wallOffset returns what a share partition has to add to now to get Wall.
 func (h *Hub) wallOffset(s *clock.State) time.Duration {
-	return s.At(h.created).Sub(h.created) - s.Uncertainty
+	return s.At(h.created).Sub(h.created) - s.Doubt.Earlier
 }
 
 // FollowClock has idle partitions notice the steps of the node's clock, until ctx ends.
@@ -47,7 +50,7 @@ func (p *Partition) followClock() {
 	if p.mu.clock == before {
 		return
 	}
-	if p.mu.clock.ProtectsBefore() != before.ProtectsBefore() {
+	if !p.mu.clock.SameExpiries(before) {
 		p.mu.share.ReadExpiriesAgain()
 	}
 	p.mu.share.SetWallOffset(p.hub.wallOffset(p.mu.clock))

@@ -39,16 +39,21 @@ func (p *Partition) readExpiry(b *share.Read, offset int64, h *record.Header, r 
 			from = p.timeOf(t.First.Timestamp)
 		}
 	}
-	if p.mu.clock != nil && from.UnixMilli() < p.mu.clock.ProtectsBefore() && !cfg.Expiry.Delivers {
-		return // followClock has the record read again when its age is certain
-	}
+	created := from
 	if cfg.Later {
 		due, _ := deliveryTime(r.Headers, published) // readDelay reports the error
 		if due.After(published) && (!cfg.Expiry.FromPublished || !due.Before(from.Add(ttl))) {
 			from = due
 		}
 	}
-	at := from.Add(ttl).UnixMilli()
+	end := from.Add(ttl)
+	if p.mu.clock != nil && !cfg.Expiry.Delivers { // followClock has the record read again when the result changes
+		var expires bool
+		if end, expires = p.mu.clock.Expiry(created, end); !expires {
+			return
+		}
+	}
+	at := end.UnixMilli()
 	if n := len(b.Expiries); n > 0 && b.Expiries[n-1].Last+1 == offset && b.Expiries[n-1].At == at {
 		b.Expiries[n-1].Last = offset
 		return

@@ -69,7 +69,7 @@ type Partition struct {
 
 		deadLetterWriter deadLetterWriter
 		config           share.Config
-		clock            *clock.State // see followClock; nil in a trial
+		clock            *clock.State // see followClock; it may be nil in a trial
 		places           places
 		scattered        scattered
 		further          bool  // a fetch stopped reading at scanBytes, and must go on in a new turn

@@ -134,6 +134,7 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 	}
 	now, end := p.hub.now(), p.log.HighWatermark()
 	before := p.newTrial(ctx, now, c.Before, state)
+	before.reader.mu.clock = p.hub.cfg.Clock().State() // jobs whose expiry is postponed are still there to be removed
 	after := p.newTrial(ctx, now, c.After, state)
 	if c.Rewind != nil {
 		after.machine.Replay(now, *c.Rewind, end-1, nil)

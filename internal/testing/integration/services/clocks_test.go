@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/clock"
+	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
@@ -64,6 +65,15 @@ func (r *clockRig) post(n *simtest.Node, path string) (response httpwire.Answer)
 		r.T.Fatalf("POST %s at node %d: %d, %v, %+v", path, n.ID, status, err, response)
 	}
 	return response
+}
+
+func (r *clockRig) wantRefusal(n *simtest.Node, why string) {
+	r.T.Helper()
+	results, err := n.Queues().Publish(r.T.Context(), queueapi.Itself(""), "expiring", []queueapi.Message{{}})
+	r.Must(err)
+	if !results[0].NotStored() || !strings.Contains(results[0].Err.Error(), why) {
+		r.T.Errorf("the publish has the result %+v, want %q", results[0], why)
+	}
 }
 
 func (r *clockRig) publishToAll(n *simtest.Node) {
@@ -165,13 +175,13 @@ func TestStartWithDisputedClocks(t *testing.T) {
 				r.Must(r.Node(1).Start())
 				r.Must(r.Node(2).Start())
 				r.Pass(30 * time.Second)
-				r.post(r.Node(1), "topics/expiring/messages")
+				r.wantRefusal(r.Node(1), "cannot confirm the time")
 				if early := r.post(r.Node(1), "queues/delayed/take?wait=5s").Messages; len(early) > 0 {
 					r.T.Errorf("a delayed job ran early: %+v", early)
 				}
 				r.Mend()
 				r.Pass(10 * time.Second)
-				r.wantRemaining("expiring=2 delayed=0 unique=1 records=1 offsets=1")
+				r.wantNothingEnded()
 			})
 		})
 	}
@@ -182,8 +192,25 @@ func TestJumpOfAllClocksTakesEffect(t *testing.T) {
 		for id := range r.Nodes {
 			r.Node(id + 1).StepClock(3 * time.Hour)
 		}
+		r.post(r.Node(r.LeaderOf("expiring").ID%3+1), "topics/expiring/messages") // before any comparison
 		r.Pass(10 * time.Second)
-		r.wantRemaining("expiring=0 delayed=1 unique=1 records=0 offsets=0")
+		r.wantRemaining("expiring=1 delayed=1 unique=1 records=0 offsets=0")
+	})
+}
+
+// A node has missed three hours with both of its clocks, and had assigned a timestamp before it could notice.
+func TestPublishAtAPausedMachine(t *testing.T) {
+	withClocks(t, 3, func(r *clockRig) {
+		paused := r.Node(r.LeaderOf("expiring").ID%3 + 1)
+		for id := range r.Nodes {
+			if other := r.Node(id + 1); other != paused {
+				r.Net.Slow(r.Net.Host(int(paused.ID)), r.Net.Host(int(other.ID)), 200*time.Millisecond)
+				other.StepClock(3 * time.Hour)
+			}
+		}
+		r.LeaderOf("expiring").Local().Clock().CompareSoon()
+		r.Pass(100 * time.Millisecond) // the job is stamped before this node's comparison ends, and arrives after the leader's
+		r.wantRefusal(paused, "differs from the leader's by 3h")
 	})
 }
 
@@ -202,11 +229,12 @@ func TestSingleNodeAfterSleep(t *testing.T) {
 	withClocks(t, 1, func(r *clockRig) {
 		const slept = 8 * time.Hour
 		r.Call(http.MethodPut, "queues/brief", `{"partitions":1,"ttl":"1s","on_expiry":"drop"}`)
+		r.post(r.Node(1), "topics/brief/messages")
 		r.Node(1).StepClock(slept)
 		first := &kgo.Record{Topic: "brief", Timestamp: time.Now().Add(slept + time.Second)}
 		r.Must(r.Client.ProduceSync(r.T.Context(), first).FirstErr())
 		r.Pass(10 * time.Second)
-		r.WantJobs("brief", "") // the age of a job from after the jump is certain
+		r.WantJobs("brief", "") // both jobs are old enough without the jump
 		r.WantJobs("delayed", "job:1 ")
 		if len(r.Read("records")) != 1 || r.Gauge("fanfold_clock_deletions_postponed") != 1 {
 			r.T.Error("retention was not postponed")

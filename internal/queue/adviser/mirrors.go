@@ -1,7 +1,9 @@
 package adviser
 
 import (
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/group"
@@ -11,39 +13,48 @@ import (
 
 // The values of advice.Reading.AtSource.
 const (
-	queueOnMirror = "the queue's topic is a mirror, so its jobs run in the source cluster until you run: fanfold mirror promote"
+	queueOnMirror = "the queue's topic is a mirror, so it delivers nothing until you run: fanfold mirror promote"
 	groupAtSource = "the group reads a mirrored topic and has not moved from the source cluster, so records would be processed twice; " +
 		"see when it can move with: fanfold mirror status"
-	groupAtBoth = "the group also reads in the mirror's source cluster, so records would be processed twice; stop its consumers there"
+	groupIsReady = "the group reads a mirrored topic and has stopped at the source; to move it, start its first consumer here yourself, or promote all of its topics"
+	groupAtBoth  = "the group also reads in the mirror's source cluster, so records would be processed twice; stop its consumers there"
 )
 
 // sourceReaders lists the groups and queues that read at the sources of this cluster's mirrors, as last reported.
 // A report stays valid when the mirror stops, because that does not stop the consumers at the source.
 type sourceReaders struct {
 	image  *cluster.Image
+	readAt time.Time
 	groups map[string]mirrorwire.GroupState // the consumer groups that have not finished moving
 	queues map[string]bool                  // by group
+	// copiedUntil has, by topic, the latest time at which a mirror can have copied an offset.
+	copiedUntil map[string]time.Time
 }
 
-// readersAtSource reads the mirrors' reports in an image. It leaves out promoted topics.
+// readersAtSource reads the mirrors' reports in an image.
 func (a *Adviser) readersAtSource(image *cluster.Image) *sourceReaders {
-	if cached := a.readers.Load(); cached != nil && cached.image == image {
+	if cached := a.readers.Load(); cached != nil && cached.image == image && time.Since(cached.readAt) < mirrorwire.ReportInterval {
 		return cached
 	}
-	s := &sourceReaders{image: image, groups: map[string]mirrorwire.GroupState{}, queues: map[string]bool{}}
+	s := &sourceReaders{image: image, readAt: time.Now(), groups: map[string]mirrorwire.GroupState{}, queues: map[string]bool{}}
+	s.copiedUntil = map[string]time.Time{}
 	for key := range image.Definitions(mirrorwire.StatePrefix) {
 		topic := strings.TrimPrefix(key, mirrorwire.StatePrefix)
-		if !image.IsMirror(topic) {
-			continue
-		}
 		state, _ := catalog.MirrorState(image, topic)
+		s.copiedUntil[topic] = time.UnixMilli(max(state.ReportedMillis, state.PromotedMillis)).Add(3 * mirrorwire.ReportInterval)
+		_, running := state.Silence(a.host.Now().UnixMilli())
 		for _, g := range state.Progress.Groups {
+			// After a promotion the source may be lost, so only a group that is known to read there still counts.
+			readsThere := running && (g.State == mirrorwire.Active || g.State == mirrorwire.Both)
+			if state.Promoted() && !readsThere {
+				continue
+			}
 			if g.State != mirrorwire.Moved && s.groups[g.Name] != mirrorwire.Both {
 				s.groups[g.Name] = g.State
 			}
 		}
 		for _, q := range state.Progress.Queues {
-			s.queues[q.Group] = true
+			s.queues[q.Group] = s.queues[q.Group] || !state.Promoted()
 		}
 	}
 	a.readers.Store(s)
@@ -74,8 +85,17 @@ func (s *sourceReaders) reason(u *group.Usage) string {
 		}
 	case state == mirrorwire.Both:
 		return groupAtBoth
-	case state != "" && u.Members == 0: // a member shows that the group has moved, even if no mirror runs to report that
+	case u.Members > 0, state == mirrorwire.Ready && slices.ContainsFunc(u.Offsets, s.isOwnCommit): // it has moved, even if no mirror runs to report that
+	case state == mirrorwire.Ready:
+		return groupIsReady
+	case state != "":
 		return groupAtSource
 	}
 	return ""
+}
+
+// isOwnCommit reports whether an offset in a mirrored topic was committed after the mirror had stopped.
+func (s *sourceReaders) isOwnCommit(o group.OffsetInfo) bool {
+	until, mirrored := s.copiedUntil[o.Topic]
+	return mirrored && o.Committed.After(until)
 }

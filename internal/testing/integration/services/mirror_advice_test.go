@@ -45,7 +45,7 @@ func TestNoAdviceForAGroupAtTheSource(t *testing.T) {
 		r.wantAdvice("moves", advice.Nobody, 1, "Start 1 consumer")
 
 		stop()
-		r.wantAdvice("stays", advice.Mirrored, 0, "has not moved")
+		r.wantAdvice("stays", advice.Mirrored, 0, "has stopped at the source")
 		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "orders")
 		must(t, err)
 		r.wantAdvice("stays", advice.Nobody, 1, "Start 1 consumer")
@@ -63,5 +63,35 @@ func TestNoAdviceForAQueueOnAMirror(t *testing.T) {
 		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "jobs")
 		must(t, err)
 		r.wantAdvice("jobs", advice.Nobody, 1, "Start 1 consumer")
+	})
+}
+
+func TestNoAdviceForAGroupThatStaysAtTheSourceOfAPromotedTopic(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 1)
+		must(t, write(r.source.Client, t, "orders", 0, "a", "b", "c"))
+		commitAt(r.source, "billing", 1)
+		member := r.source.Connect(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		r.run(r.config())
+		r.awaitSame("orders", 3)
+		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "orders")
+		must(t, err)
+		r.wantAdvice("billing", advice.Mirrored, 0, "has not moved")
+		member.Close()
+		r.wantAdvice("billing", advice.Nobody, 1, "Start 1 consumer")
+	})
+}
+
+func TestAdviceForAGroupThatMovesWhileNoMirrorRuns(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 1)
+		must(t, write(r.source.Client, t, "orders", 0, "a", "b", "c"))
+		commitAt(r.source, "billing", 1)
+		stop := r.run(r.config())
+		r.awaitGroup("billing", mirrorwire.Ready)
+		stop()
+		r.wantAdvice("billing", advice.Mirrored, 0, "has stopped at the source")
+		commitAt(r.target, "billing", 2)
+		r.wantAdvice("billing", advice.Nobody, 1, "Start 1 consumer")
 	})
 }

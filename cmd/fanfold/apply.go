@@ -49,7 +49,8 @@ What the file leaves out stays. To delete something, give it absent: true. A use
 list of ACLs is exact: a line that you remove is revoked.
 
 Settings that a queue has beyond its entry are listed, and --exact resets them.
-A change that would remove jobs or records shows how many, and needs --yes.`,
+A change that would remove jobs or records, or run delayed jobs early, shows how
+many, and needs --yes.`,
 		Example: `  fanfold apply -f queues.yaml --dry-run
   fanfold apply -f queues.yaml
   fanfold apply -f queues.yaml --exact --check    # in CI: does the cluster differ?`,
@@ -59,7 +60,7 @@ A change that would remove jobs or records shows how many, and needs --yes.`,
 	files := cmd.Flags().StringArrayP("file", "f", nil, "the `FILE` to apply; - is standard input")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "change nothing, and show the differences")
 	cmd.Flags().BoolVar(&f.check, "check", false, "like --dry-run, and exit with 1 if there are differences")
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept changes that remove jobs or records, or that cannot be undone")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "accept changes that remove jobs or records, run jobs early, or cannot be undone")
 	cmd.Flags().BoolVar(&f.exact, "exact", false, "reset the settings that a declared queue has beyond its entry; for --check they are differences")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

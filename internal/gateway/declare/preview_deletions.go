@@ -73,7 +73,7 @@ func (s *Service) addContents(ctx context.Context, c queueapi.Caller, e declared
 		return err
 	}
 	if contents := s.Queues.WouldDelete(ctx, c, f.defs, after); contents != nil {
-		o.Detail = "with " + contents.String()
+		o.Detail = "with " + contents.Total()
 	}
 	return nil
 }

@@ -548,6 +548,9 @@ func (p *Partition) configure(cfg share.Config) {
 	if cfg.Length.On && p.hub.cfg.Partitions != nil {
 		cfg.Length = cfg.Length.Part(int64(p.key.Partition), int64(max(1, p.hub.cfg.Partitions(p.key.Topic))))
 	}
+	if cfg.EndDelays && p.mu.config.Later { // Kafka's config tools cannot show this
+		p.hub.cfg.Logger.Warn("delays were turned off, so any delayed jobs are ready now", "topic", p.hub.topicName(p.key), "group", p.key.Group, "partition", p.key.Partition)
+	}
 	p.mu.share.SetConfig(cfg)
 	if p.mu.config.Committed != cfg.Committed {
 		p.mu.places, p.mu.recent = places{}, recentPlaces{} // the isolation level decides which batches are delivered

@@ -143,12 +143,12 @@ func TestApplyCountsJobsThatRunEarly(t *testing.T) {
 
 func TestApplyCountsWhatADeletionContains(t *testing.T) {
 	const (
-		jobs    = `3 jobs of queue "q"`
-		records = `3 records of topic "q"`
+		jobs    = "3 jobs"
+		records = "3 records"
 	)
 	for name, c := range map[string]struct{ first, list, want string }{
 		"a topic":         {"topics: [{name: q, partitions: 3}]", "topics", records},
-		"a queue's topic": {"queues: [{name: q}]", "topics", "3 jobs and 3 records: " + records + ", " + jobs},
+		"a queue's topic": {"queues: [{name: q}]", "topics", "3 jobs and 3 records"},
 		"an AMQP queue":   {"amqp_queues: [{name: q}]", "amqp_queues", jobs},
 		"a stream":        {"amqp_queues: [{name: q, arguments: {x-queue-type: stream}}]", "amqp_queues", records},
 	} {

@@ -64,7 +64,7 @@ func TestApplyCountsTheJobsOfADeletedSQSQueue(t *testing.T) {
 	must(t, err)
 	done, err := planner.Apply(c.Context(), wanted, plan)
 	must(t, err)
-	if want := `with 2 jobs of queue "doomed"`; plan[0].Detail != want || done[0].Detail != want {
+	if want := "with 2 jobs"; plan[0].Detail != want || done[0].Detail != want {
 		t.Errorf("the plan says %q and the result %q, want %q", plan[0].Detail, done[0].Detail, want)
 	}
 }

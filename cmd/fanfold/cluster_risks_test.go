@@ -107,7 +107,7 @@ func TestFullDiskOfAnotherNode(t *testing.T) {
 	s.nodes[2].free = 100 << 20
 	s.Unlock()
 	succeed(t, "", "cluster", "can-stop", "2", "--strict") // it may need a restart with a larger disk
-	fail(t, exitFailed, "1 partition would depend on slow nodes or full disks alone", "", "cluster", "can-stop", "1", "--strict")
+	fail(t, exitFailed, "1 partition would depend on slow nodes, or on full or failed disks", "", "cluster", "can-stop", "1", "--strict")
 	s.Lock()
 	s.nodes[2].free = 1 << 30
 	s.Unlock()

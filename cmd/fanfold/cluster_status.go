@@ -89,6 +89,9 @@ func (a *app) writeStatus(s *admin.Status) error {
 	fmt.Fprintln(&out, a.outStyle.heading("cluster "+cmp.Or(s.ClusterID, "without an id")))
 	fmt.Fprintf(&out, "  state       %s\n  risks       %s\n  nodes       %s\n  metadata    %s\n  partitions  %s\n  leaders     %s\n  moving      %s\n",
 		state, risks, nodesUp(up, len(s.Nodes)), metadataLine(s), partitionLine(s), leaderLine(s), s.Moving.Text())
+	if n := len(s.With(finding.Warning)); n > 0 {
+		fmt.Fprintf(&out, "  warnings    %s\n", a.outStyle.alert(strconv.Itoa(n)))
+	}
 	for _, c := range s.CatchingUp {
 		fmt.Fprintf(&out, "  behind      %s\n", c.Text())
 	}

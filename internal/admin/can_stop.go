@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -88,7 +87,7 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 			causes = append(causes, fmt.Sprintf("node %d has a full disk", other.ID))
 		default:
 			for _, f := range other.findings() {
-				if f.Severity == finding.Problem {
+				if f.ImpairsReplicas() {
 					causes = append(causes, fmt.Sprintf("node %d has a problem (%s)", other.ID, f.What))
 				}
 			}
@@ -117,7 +116,7 @@ func stoppedAlready(o risk.Outcome) (found []Finding) {
 	}
 	if list := partitionsOf(o.Strained); len(list) > 0 {
 		found = append(found, Finding{
-			What: fmt.Sprintf("%s would depend on slow nodes or full disks alone: %s", units.Plural(int64(len(list)), "partition"), namePartitions(list)),
+			What: fmt.Sprintf("%s would depend on slow nodes, or on full or failed disks: %s", units.Plural(int64(len(list)), "partition"), namePartitions(list)),
 			Fix:  "solve the problems of the other nodes first: fanfold cluster status",
 		})
 	}

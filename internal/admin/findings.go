@@ -74,7 +74,7 @@ func (n *Node) health() risk.Health {
 	switch {
 	case n.Problem != "":
 		return risk.Failed
-	case n.slow, finding.HasProblem(n.findings()):
+	case n.slow, slices.ContainsFunc(n.findings(), finding.Finding.ImpairsReplicas):
 		return risk.Impaired
 	}
 	return risk.Healthy

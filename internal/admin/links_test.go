@@ -1,6 +1,10 @@
 package admin
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/fanfold/fanfold/internal/finding"
+)
 
 func TestJudgeLinks(t *testing.T) {
 	const broken = "the link between nodes 1 and 2 is broken"
@@ -19,7 +23,7 @@ func TestJudgeLinks(t *testing.T) {
 		var s Status
 		s.judgeLinks(&Cluster{nodes: []*Node{{ID: 1, peers: c.one}, {ID: 2, peers: c.two}, {ID: 3}, {ID: 4}}})
 		got := ""
-		for _, p := range s.Problems {
+		for _, p := range s.With(finding.Problem) {
 			got += p.What
 		}
 		if got != c.want {

@@ -41,6 +41,7 @@ const (
 	Backup   = "backup"
 	Push     = "push"
 	Schedule = "schedule"
+	SNS      = "sns"
 	Stall    = "stall"
 )
 
@@ -63,10 +64,10 @@ type Finding struct {
 	Redacted string `json:"-"`
 }
 
-// HasProblem reports whether a list has a finding of the severity Problem.
-func HasProblem(list []Finding) bool {
-	return slices.ContainsFunc(list, func(f Finding) bool { return f.Severity == Problem })
-}
+// ImpairsReplicas reports whether the cluster should not rely on the replicas of the finding's node. A failing object
+// store does not affect them. It also shows only on the nodes that lead a tiered partition, so it would block the
+// rolling restart that brings in the right key.
+func (f Finding) ImpairsReplicas() bool { return f.Severity == Problem && f.Source != Tiered }
 
 // BySeverity orders findings from the most to the least urgent.
 func BySeverity(x, y Finding) int {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -34,6 +35,7 @@ func (n *Node) LogDirs() []LogDir {
 		return []LogDir{home}
 	}
 	home.measure(main)
+	home.Err = cmp.Or(home.Err, n.checkDataDir())
 	dirs, at := []LogDir{home}, map[*log.DiskReserve]bool{main: true}
 	n.eachReplica(func(r *localReplica) {
 		if disk := r.group.Reserve(); disk != nil && !at[disk] {

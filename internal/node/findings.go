@@ -1,9 +1,15 @@
 package node
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // Findings returns the registry to which every service of this node adds its source of findings.
@@ -23,7 +29,36 @@ func (n *Node) diskFindings() (found []finding.Finding) {
 		}
 		found = append(found, finding.OfDisk(name, d.TotalBytes, d.UsableBytes, d.Err)...)
 	}
+	if len(found) == 0 { // a read-only or broken disk still reports its free space
+		found = finding.OfDisk("its disk", -1, -1, n.writeFailure())
+	}
 	return found
+}
+
+// checkDataDir notices a volume that was unmounted. Its mount point stays, and has free space.
+func (n *Node) checkDataDir() error {
+	names, err := n.opts.FS.List(n.opts.DataDir)
+	if err == nil && !slices.Contains(names, dataDirFile) {
+		return fmt.Errorf("%s no longer has %s, so it is not the data directory that the node started with", n.opts.DataDir, dataDirFile)
+	}
+	return err
+}
+
+// writeFailure returns an error if replicas are offline because their files cannot be written. Damaged or missing files
+// do not count, because they affect only their own partition.
+func (n *Node) writeFailure() error {
+	var offline int64
+	var cause error
+	n.eachReplica(func(r *localReplica) {
+		if err, ofFile := errors.AsType[*fs.PathError](r.part.Offline()); ofFile && !errors.Is(err, fs.ErrNotExist) {
+			offline++
+			cause = err.Err
+		}
+	})
+	if offline == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s cannot be written: %w", units.Plural(offline, "replica"), cause)
 }
 
 var findingsDesc = prometheus.NewDesc("fanfold_findings",

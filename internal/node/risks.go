@@ -78,7 +78,7 @@ func (n *Node) safety(behind map[replication.GroupID][]int32, found []finding.Fi
 	metadata := risk.Group{Topic: risk.MetadataTopic}
 	for _, member := range image.Nodes() {
 		state := risk.Node{ID: member.ID, Rack: member.Rack, Down: !n.Alive(member.ID)}
-		if member.ID == n.opts.NodeID && finding.HasProblem(found) {
+		if member.ID == n.opts.NodeID && slices.ContainsFunc(found, finding.Finding.ImpairsReplicas) {
 			state.Health = risk.Impaired
 		}
 		c.Nodes = append(c.Nodes, state)

@@ -109,7 +109,8 @@ type Outcome struct {
 	// Stopped are the groups of these nodes that have no majority even now.
 	Stopped []*Group
 
-	// Strained are those in which no majority is fit, and of which a fit replica would go.
+	// Strained are those in which no majority is fit, and of which a fit replica would go. They also include
+	// those whose majority would need a node that has as bad a problem as the one that goes.
 	Strained []*Group
 }
 
@@ -126,7 +127,7 @@ func (c *Cluster) Without(gone ...int32) Outcome {
 			o.Stopped = append(o.Stopped, g)
 		} else if s := j.without(g, gone); s.Effect != None {
 			o.Stops = append(o.Stops, s)
-		} else if j.strained(g) && slices.ContainsFunc(gone, g.isFitVoter) {
+		} else if j.dependsOnImpaired(g, gone) {
 			o.Strained = append(o.Strained, g)
 		}
 	}
@@ -195,7 +196,7 @@ func (j *judge) reliable(g *Group, gone []int32) []int32 {
 			tolerated = min(tolerated, j.nodes[id].Health)
 		}
 	}
-	// The metadata has reserved disk space and uses no object store. For strained groups, see ready.
+	// The metadata has reserved disk space. For strained groups, see ready.
 	if g.IsMetadata() || j.strained(g) {
 		tolerated = max(tolerated, Impaired)
 	}
@@ -209,6 +210,15 @@ func (j *judge) ready(g *Group) []int32 {
 		return g.Ready
 	}
 	return slices.DeleteFunc(slices.Clone(g.Ready), func(id int32) bool { return slices.Contains(g.Unfit, id) })
+}
+
+// dependsOnImpaired reports whether a group belongs in Outcome.Strained.
+func (j *judge) dependsOnImpaired(g *Group, gone []int32) bool {
+	if j.strained(g) {
+		return slices.ContainsFunc(gone, g.isFitVoter)
+	}
+	healthy := slices.DeleteFunc(slices.Clone(j.ready(g)), func(id int32) bool { return j.nodes[id].Health != Healthy })
+	return j.asVoters(g, g.Voters, healthy, 0, gone).Effect != None
 }
 
 func (j *judge) strained(g *Group) bool {

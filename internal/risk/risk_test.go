@@ -225,3 +225,15 @@ func TestReplicasOnUnhealthyNodesAreUnavailable(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppingOneOfTwoFailedNodesIsARisk(t *testing.T) {
+	cluster := Cluster{Nodes: nodesIn("..."), Groups: []Group{{Voters: ids("123"), Ready: ids("123")}}}
+	cluster.Nodes[1].Health = Failed
+	if o := cluster.Without(2); len(o.Strained) > 0 {
+		t.Errorf("with one failed node: %+v", o)
+	}
+	cluster.Nodes[2].Health = Failed
+	if o := cluster.Without(2); len(o.Strained) != 1 {
+		t.Errorf("with two failed nodes: %+v", o)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/gateway/outbound"
@@ -24,6 +25,7 @@ func (s *Server) serveAWS(port gateway.Port, cfg *Config) gateway.Server {
 		Queues: s.Queues, SQS: queues, Outbound: &outbound.Client{Hosts: s.allowedHosts}, PublicURL: served.PublicURL,
 		Logger: port.Logger, Registerer: port.Registerer,
 	})
+	s.Node.Findings().Add(finding.Source{Name: finding.SNS, Shared: true, Check: topics.Findings})
 	served.SNS, served.Files = topics.Service(), topics.ServeCertificate
 	scheme := "http://"
 	if port.TLS != nil {

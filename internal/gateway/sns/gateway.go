@@ -32,6 +32,7 @@ type Gateway struct {
 	Config
 
 	parsed     sync.Map // by key: the *topic or *subscription of a definition
+	failing    sync.Map // the lastFailure of a subscription, by its queue
 	signer     atomic.Pointer[signer]
 	makingKey  chan struct{} // has an entry while the signer is made
 	deliveries *prometheus.CounterVec

@@ -83,6 +83,7 @@ func (g *Gateway) applyRate(ctx context.Context, t *topic, s *subscription) (err
 
 // postAll is the worker of a subscription of HTTP. Each failure counts, as at AWS.
 func (g *Gateway) postAll(ctx context.Context, name, id string) {
+	defer g.failing.Delete(ownQueue(name, id))
 	push.NewWorker(push.WorkerConfig{
 		Queues: g.Queues, Caller: itself, Queue: ownQueue(name, id), Definition: subscriptionKey(name, id),
 		Most:    func() int { return postsAtOnce },
@@ -136,6 +137,7 @@ func (g *Gateway) postOne(ctx context.Context, name, id string, j *queueapi.Job)
 	var err error = finalError{errUnsubscribed}
 	if s.State == "" || p.kind != notification {
 		retryAfter, err = g.request(ctx, t, s, p, policy.Request.ContentType)
+		g.noteResult(t, s, err)
 	}
 	switch tries := int(j.Deliveries); {
 	case err == nil:

@@ -18,7 +18,7 @@ func (s *State) Findings(topic string, nowMillis int64) (found []finding.Finding
 		return []finding.Finding{{
 			Severity: finding.Warning, Topic: topic,
 			What: fmt.Sprintf("the mirror of %s is not running: its last report was %s ago", topic, units.FormatAge(silence.Milliseconds())),
-			Fix:  "promote the topic, or start the mirror again: fanfold mirror run",
+			Fix:  "start the mirror again: fanfold mirror run --from " + strings.Join(s.Source.Brokers, ","),
 		}}
 	}
 	warn := func(topic, group, format string, args ...any) {
@@ -28,7 +28,7 @@ func (s *State) Findings(topic string, nowMillis int64) (found []finding.Finding
 		})
 	}
 	if len(s.Progress.Problems) > 0 {
-		warn(topic, "", "the mirror of %s is failing: %s", topic, strings.Join(s.Progress.Problems, "; "))
+		warn(topic, "", "the mirror of %s has a problem: %s", topic, strings.Join(s.Progress.Problems, "; "))
 	}
 	for _, left := range s.Progress.Left {
 		warn(left.Topic, "", "topic %s cannot be mirrored: %s", left.Topic, left.Why)

@@ -297,6 +297,8 @@ func (s *QueueState) Status() string {
 	}
 	if s.OfDead {
 		parts = append(parts, "dead letters")
+	} else if s.Mirror {
+		parts = append(parts, string(OnMirror))
 	} else if s.waitsForWorkers() {
 		parts = append(parts, "no workers")
 	}

@@ -142,15 +142,15 @@ func (r *request) findingLine(f finding.Finding) (line problem) {
 	if !ofQueue {
 		badge = jobs.Kind(strings.ReplaceAll(f.Source, "_", " "))
 	}
-	line.Finding = jobs.Finding{Kind: badge, What: f.What, Grave: f.Severity != finding.Note}
+	line.Finding = jobs.Finding{Kind: badge, What: f.What, Grave: f.Severity == finding.Problem || f.Severity == finding.Warning}
 	line.Fix = f.Fix
-	line.Subject = f.Topic + "/" + f.Group
+	line.Subject = f.Topic + "/" + f.Group + "/" + f.Name
 	if f.Node != nil {
 		line.Subject = strconv.Itoa(int(*f.Node))
 	}
 	if ofQueue && f.Topic != "" {
 		q := r.queueLink(admin.Queue{Topic: f.Topic, Group: f.Group})
-		line.Name = q.Title()
+		line.Name = "Open " + q.Title()
 		line.URL = q.JobsURL("")
 	}
 	return line

@@ -40,7 +40,7 @@ func troubleOf(f jobs.Finding) trouble {
 	case jobs.Paused:
 		return trouble{f, "resume it", ""}
 	case jobs.OnMirror:
-		return trouble{f, "promote it with the command line", ""}
+		return trouble{f, "this is normal in a standby cluster; to fail over, run: fanfold mirror promote", ""}
 	case jobs.LockLimit:
 		return trouble{f, "raise " + setting.MaxLocks + " in its settings", "locked"}
 	case jobs.DeadJobs:

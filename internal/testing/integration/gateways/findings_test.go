@@ -1,11 +1,13 @@
 package gateways_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 func TestOverviewShowsOnlyPermittedFindings(t *testing.T) {
@@ -50,4 +52,24 @@ func TestUnavailableEndpointIsAFinding(t *testing.T) {
 			r.T.Errorf("after the outage: %+v", found)
 		}
 	})
+}
+
+func TestFailingSubscriptionIsAFinding(t *testing.T) {
+	c := startSNS(t)
+	topic := c.topic("")
+	h := c.hook(topic, raw)
+	h.confirm("SubscriptionConfirmation")
+	for _, status := range []int{404, 200} {
+		c.call("Publish", topic, "Message=hello")
+		h.next(status)
+		for end := time.Now().Add(30 * time.Second); ; wait.For(t.Context(), 10*time.Millisecond) {
+			found := c.node.findings.Check()
+			if slices.ContainsFunc(found, func(f finding.Finding) bool { return strings.Contains(f.What, strings.TrimPrefix(topic, "TopicArn=")) }) == (status != 200) {
+				break
+			}
+			if time.Now().After(end) {
+				t.Fatalf("after status %d the findings are %+v", status, found)
+			}
+		}
+	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/auth/accesskey"
 	"github.com/fanfold/fanfold/internal/auth/sigv4"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/server"
 )
@@ -29,6 +30,7 @@ type snsNode struct {
 	url, audit string
 	admin      *admin.Client
 	queues     *queueapi.Service
+	findings   *finding.Registry
 	metrics    *prometheus.Registry
 	hooks      *httptest.Server // the only allowed host
 	handlers   sync.Map         // of hooks, by path
@@ -51,6 +53,7 @@ func startSNS(t *testing.T) snsClient {
 		cfg.SQSListener = seemsPublic{port}
 		n.metrics = cfg.Registry
 	})
+	n.findings = s.Node.Findings()
 	n.url = "http://" + port.Addr().String()
 	n.audit = s.audit
 	n.queues = s.Queues

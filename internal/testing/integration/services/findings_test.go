@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
+	"github.com/fanfold/fanfold/internal/vfs"
 )
 
 // findingsFrom returns the status, and its findings from one source.
@@ -48,9 +49,15 @@ func TestSeverityOfAFindingDecidesWhatFails(t *testing.T) {
 				t.Errorf("%s: can-stop returns %+v, and the metric has %v risks", severity, check, risks)
 			}
 		}
+		r.Node(3).Local().Findings().Add(finding.Source{Name: finding.Tiered, Check: func() []finding.Finding {
+			return []finding.Finding{{Severity: finding.Problem, What: "the key is wrong"}}
+		}})
+		if check, err := admin.CheckStop(r.T.Context(), r.Client, 2); err != nil || !check.Safe {
+			t.Errorf("a failing object store holds up a rolling restart: %+v, %v", check, err)
+		}
 		r.Must(r.Node(3).Stop())
 		found, err := admin.ListFindings(r.T.Context(), r.Client)
-		if err != nil || !finding.HasProblem(found) {
+		if err != nil || !slices.ContainsFunc(found, finding.Finding.ImpairsReplicas) {
 			t.Errorf("without node 3: %+v, %v", found, err)
 		}
 	})
@@ -90,5 +97,36 @@ func TestOverdueBackupIsAFinding(t *testing.T) {
 		r.Pass(27 * time.Hour)
 		r.Mend()
 		want("a day later", 1)
+	})
+}
+
+// Both kinds of disk still report their free space.
+func TestUnmountedAndUnwritableDisksAreFindings(t *testing.T) {
+	t.Parallel()
+	disks := map[int32]vfs.FS{}
+	cfg := simtest.Config{Seed: longtest.Seed(t), Nodes: 3}
+	cfg.Space = func(string) (total, free int64, _ error) { return 1 << 40, 1 << 39, nil }
+	cfg.FS = func(node int32, disk vfs.FS) vfs.FS {
+		disks[node] = disk
+		return disk
+	}
+	simrig.Run(t, cfg, func(r *simrig.Rig) {
+		r.Client = r.Connect()
+		r.CreateTopic("orders", 1)
+		follower := r.Node(r.LeaderOf("orders").ID%3 + 1)
+		want := func(text string) {
+			_, found := findingsFrom(r, finding.Disk)
+			check, err := admin.CheckStop(r.T.Context(), r.Client, follower.ID%3+1)
+			if err != nil || check.CanStop || len(found) != 1 || !strings.Contains(found[0].What, text) {
+				r.T.Errorf("found %+v, want %q; can-stop returns %+v, %v", found, text, check, err)
+			}
+		}
+		r.Must(disks[follower.ID].Rename("/data/fanfold.json", "/data/gone"))
+		want("no longer has fanfold.json")
+		r.Must(disks[follower.ID].Rename("/data/gone", "/data/fanfold.json"))
+		follower.Disk().Fill()
+		r.Publish("orders", 1)
+		want("cannot be written")
+		r.Mend()
 	})
 }

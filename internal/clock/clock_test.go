@@ -199,6 +199,20 @@ func TestSingleNodeFollowsJumpsAndPostponesDeletions(t *testing.T) {
 	})
 }
 
+func TestFrequentSmallStepsDoNotPostponeForever(t *testing.T) {
+	withMachines(t, make([]time.Duration, 1), func(t *testing.T, m []*machine) {
+		settle()
+		ahead := time.Hour
+		for range Postponement/time.Minute + 1 {
+			ahead += 4 * time.Second
+			m[0].set(ahead)
+			m[0].want(t, ahead, false)
+			time.Sleep(time.Minute)
+		}
+		m[0].want(t, ahead, true)
+	})
+}
+
 func TestLastOfTwoNodesActsAsASingleNode(t *testing.T) {
 	withMachines(t, make([]time.Duration, 2), func(t *testing.T, m []*machine) {
 		settle()

@@ -172,7 +172,7 @@ func (c *Clock) logChange(before, after *State) {
 	switch {
 	case after.Jump.By > 0 && after.Jump != before.Jump:
 		c.log.Warn("the system clock jumped forward, so expiry and retention are postponed; this is normal after sleep, but if the time is wrong, correct it before they resume",
-			"by", after.Jump.By.Round(time.Second), "resume_in", Postponement)
+			"by", after.Jump.By.Round(time.Second), "resume_in", after.DeletionsResume().Sub(after.Jump.To).Round(time.Second))
 	case step.Abs() > Tolerance && before.Agreed:
 		c.log.Warn("the cluster's time has jumped, and this node follows it", "by", step)
 	}

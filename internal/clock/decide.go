@@ -8,7 +8,7 @@ import (
 const (
 	// Tolerance is how far two clocks may differ and still agree.
 	Tolerance = 3 * time.Second
-	// Postponement is how long deletions wait after an unconfirmed jump, so that a wrong clock can be set back.
+	// Postponement is how long deletions wait after a large unconfirmed jump, so that a wrong clock can be set back.
 	Postponement = 10 * time.Minute
 	// MaxTimestampError is how wrong the timestamp of a new job may possibly be before the job is refused.
 	MaxTimestampError = time.Minute
@@ -117,7 +117,9 @@ func (s *State) noteJump(step, elapsed time.Duration) {
 		s.Jump = Jump{}
 		return
 	}
-	s.Jump = Jump{By: total, To: s.system.Add(elapsed).Truncate(time.Millisecond), ends: elapsed + Postponement}
+	// A small step adds only its own size, or a clock that is stepped every minute would postpone deletions forever.
+	ends := max(s.Jump.ends, elapsed+min(step, Postponement))
+	s.Jump = Jump{By: total, To: s.system.Add(elapsed).Truncate(time.Millisecond), ends: ends}
 }
 
 // median sorts its argument. Of two middle values it returns the earlier one.

@@ -36,7 +36,19 @@ func (n *Node) startClock(ctx context.Context) {
 	}
 }
 
-// clockFindings reports no problems, because a node with a wrong clock still stores and serves correctly.
+// certainlyBeyondRetention returns the offset below which a replica's records may go although deletions are postponed:
+// those beyond the size limit, and those that are too old even without the jump.
+func (n *Node) certainlyBeyondRetention(r *localReplica) int64 {
+	s := n.Clock().State()
+	cfg := r.part.Config()
+	millis := int64(-1) // no limit
+	if s.IsKnown() && cfg.RetentionMillis >= 0 {
+		millis = cfg.RetentionMillis + s.Jump.By.Milliseconds() // an overflow is negative, which also means no limit
+	}
+	return r.part.RetainedUnder(millis, cfg.RetentionBytes)
+}
+
+// clockFindings reports a corrected clock only as a risk, because the node still stores and serves correctly.
 func (n *Node) clockFindings() (found []finding.Finding) {
 	const checkAll = "compare the clocks of all machines and correct the wrong ones, and start any node that is down"
 	add := func(severity finding.Severity, what, fix string) {
@@ -44,6 +56,8 @@ func (n *Node) clockFindings() (found []finding.Finding) {
 	}
 	s := n.Clock().State()
 	switch {
+	case s.Doubt.Range() > clock.MaxTimestampError:
+		add(finding.Problem, doubtText(s.Doubt)+", and refuses new HTTP, SQS, SNS and AMQP messages", checkAll)
 	case !s.IsKnown():
 		add(finding.Risk, doubtText(s.Doubt), checkAll)
 	case s.Corrected:
@@ -67,11 +81,7 @@ func doubtText(d clock.Doubt) string {
 	if d.Range() > 0 {
 		cause = "its time differs from another node's by " + spanText(d.Range()) + ", and no majority decides"
 	}
-	effect := ", so it postpones expiry, retention and schedules"
-	if d.Range() > clock.MaxTimestampError {
-		effect += ", and refuses new HTTP, SQS, SNS and AMQP messages"
-	}
-	return cause + effect
+	return cause + ", so it postpones expiry, retention and schedules"
 }
 
 func spanText(d time.Duration) string {

@@ -473,8 +473,8 @@ func (n *Node) retain() {
 	n.eachReplica(func(r *localReplica) {
 		from := n.keepFrom(r)
 		postponed := !n.Clock().MayDelete()
-		if postponed { // retention by size does not depend on the clock, and protects the disk
-			from = min(from, r.part.RetainedUnder(-1, r.part.Config().RetentionBytes))
+		if postponed {
+			from = min(from, n.certainlyBeyondRetention(r))
 		}
 		kept, err := r.part.RetainFrom(from)
 		if err != nil {

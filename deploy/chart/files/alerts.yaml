@@ -185,7 +185,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} postpones expiry and retention, because it cannot confirm the time"
-          description: "Check the system clocks now. After a jump forward, deletions resume in 10 minutes. fanfold cluster status has the details."
+          description: "Check the system clocks now. After a jump forward, deletions resume within 10 minutes. fanfold cluster status has the details."
 
       - alert: FanfoldUpgradeNotFinalized
         expr: max by (job, namespace) (fanfold_cluster_finalization_pending{job="fanfold"}) > 0

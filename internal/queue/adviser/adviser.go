@@ -131,11 +131,11 @@ func (a *Adviser) Run() {
 	}
 }
 
-// now returns the time for a round. Rates would be wrong across a step of the clock, so all measurements then begin again.
+// now returns the time for a round. Rates would be wrong across a large step of the clock, so all measurements then begin again.
 func (a *Adviser) now() time.Time {
 	before := a.clock
 	a.clock = a.host.Clock().State()
-	if before != nil && a.clock.Since(before).Abs() > adviceInterval/10 {
+	if before != nil && a.clock.Since(before).Abs() > adviceInterval/2 {
 		a.forget(nil)
 	}
 	return a.clock.At(time.Now())

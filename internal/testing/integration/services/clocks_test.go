@@ -230,6 +230,8 @@ func TestSingleNodeAfterSleep(t *testing.T) {
 		const slept = 8 * time.Hour
 		r.Call(http.MethodPut, "queues/brief", `{"partitions":1,"ttl":"1s","on_expiry":"drop"}`)
 		r.post(r.Node(1), "topics/brief/messages")
+		r.CreateTopic("short", 1, "retention.ms=3000")
+		r.post(r.Node(1), "topics/short/messages")
 		r.Node(1).StepClock(slept)
 		first := &kgo.Record{Topic: "brief", Timestamp: time.Now().Add(slept + time.Second)}
 		r.Must(r.Client.ProduceSync(r.T.Context(), first).FirstErr())
@@ -238,6 +240,9 @@ func TestSingleNodeAfterSleep(t *testing.T) {
 		r.WantJobs("delayed", "job:1 ")
 		if len(r.Read("records")) != 1 || r.Gauge("fanfold_clock_deletions_postponed") != 1 {
 			r.T.Error("retention was not postponed")
+		}
+		if len(r.Read("short")) > 0 {
+			r.T.Error("a record is kept that is too old even without the jump")
 		}
 		r.Pass(clock.Postponement)
 		r.wantRemaining("expiring=0 delayed=0 unique=1 records=0 offsets=0")

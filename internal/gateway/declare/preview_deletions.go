@@ -57,7 +57,10 @@ func (s *Service) addContents(ctx context.Context, c queueapi.Caller, e declared
 	defer end()
 	f := future{Service: s, caller: c, defs: s.Queues.Definitions()}
 	var topic *cluster.Topic
-	switch e.Thing.(type) {
+	queue := f.gatewayQueue(ctx, e)
+	switch t := e.Thing.(type) {
+	case *declared.Queue:
+		queue = f.defs.Queue(queueapi.Queue{Topic: t.Name, Group: cmp.Or(t.Group, t.Name)})
 	case *declared.Topic:
 		topic = f.defs.Topic(e.Name)
 	case *declared.AMQPQueue:
@@ -67,13 +70,13 @@ func (s *Service) addContents(ctx context.Context, c queueapi.Caller, e declared
 	if topic != nil {
 		after, err = f.defs.With(&cluster.DeleteTopic{ID: topic.ID})
 	} else {
-		after, err = f.defs.WithoutQueue(f.gatewayQueue(ctx, e), false)
+		after, err = f.defs.WithoutQueue(queue, false)
 	}
 	if err != nil {
 		return err
 	}
 	if contents := s.Queues.WouldDelete(ctx, c, f.defs, after); contents != nil {
-		o.Detail = "with " + contents.Total()
+		o.Detail = cmp.Or(o.Detail, "with "+contents.Total()) // a plain queue has its count already, unless a leader is missing
 	}
 	return nil
 }

@@ -41,7 +41,10 @@ func (a *Adviser) readersAtSource(image *cluster.Image) *sourceReaders {
 	for key := range image.Definitions(mirrorwire.StatePrefix) {
 		topic := strings.TrimPrefix(key, mirrorwire.StatePrefix)
 		state, _ := catalog.MirrorState(image, topic)
-		s.copiedUntil[topic] = time.UnixMilli(max(state.ReportedMillis, state.PromotedMillis)).Add(3 * mirrorwire.ReportInterval)
+		s.copiedUntil[topic] = time.UnixMilli(state.ReportedMillis)
+		if !state.Progress.Stopped { // it may have run on after its last report
+			s.copiedUntil[topic] = s.copiedUntil[topic].Add(3 * mirrorwire.ReportInterval)
+		}
 		_, running := state.Silence(a.host.Now().UnixMilli())
 		for _, g := range state.Progress.Groups {
 			// After a promotion the source may be lost, so only a group that is known to read there still counts.
@@ -96,6 +99,5 @@ func (s *sourceReaders) reason(u *group.Usage) string {
 
 // isOwnCommit reports whether an offset in a mirrored topic was committed after the mirror had stopped.
 func (s *sourceReaders) isOwnCommit(o group.OffsetInfo) bool {
-	until, mirrored := s.copiedUntil[o.Topic]
-	return mirrored && o.Committed.After(until)
+	return s.image.IsMirror(o.Topic) && o.Committed.After(s.copiedUntil[o.Topic])
 }

@@ -29,6 +29,7 @@ func (s *Server) addFindingSources() {
 	registry.Add(finding.Source{Name: finding.Mirror, Shared: true, Check: s.onController(s.mirrorFindings)})
 	registry.Add(finding.Source{Name: finding.Backup, Shared: true, Check: s.onController(s.cuts.Findings)})
 	registry.Add(finding.Source{Name: finding.Schedule, Shared: true, Check: s.queues.Schedules.Findings})
+	registry.Add(finding.Source{Name: finding.DeadLetters, Shared: true, Check: s.queues.Hub.Findings})
 	registry.Add(finding.Source{Name: finding.Stall, Shared: true, Check: s.queues.Adviser.Findings})
 }
 

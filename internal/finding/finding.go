@@ -33,16 +33,17 @@ var Severities = []Severity{Problem, Warning, Risk, Note}
 
 // The names of sources. They appear in JSON and in metrics.
 const (
-	Cluster  = "cluster" // what the client concludes from the responses of all nodes
-	Disk     = "disk"
-	Clock    = "clock"
-	Tiered   = "tiered_storage"
-	Mirror   = "mirror"
-	Backup   = "backup"
-	Push     = "push"
-	Schedule = "schedule"
-	SNS      = "sns"
-	Stall    = "stall"
+	Cluster     = "cluster" // what the client concludes from the responses of all nodes
+	Disk        = "disk"
+	Clock       = "clock"
+	Tiered      = "tiered_storage"
+	Mirror      = "mirror"
+	Backup      = "backup"
+	Push        = "push"
+	Schedule    = "schedule"
+	SNS         = "sns"
+	DeadLetters = "dead_letters"
+	Stall       = "stall"
 )
 
 // Finding is something that an operator should know, with its remedy.

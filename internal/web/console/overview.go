@@ -68,6 +68,9 @@ type problem struct {
 // maxProblems is how many lines the overview has.
 const maxProblems = 8
 
+// maxWarningsPerSource keeps one cause, such as a stopped mirror of many topics, from filling all lines.
+const maxWarningsPerSource = 3
+
 type healthView struct {
 	Problems []problem
 	More     int
@@ -96,8 +99,8 @@ func (r *request) health() error {
 	r.showFindings(&view, found)
 	view.Problems = slices.Concat(view.Problems, r.queueProblems(queues, found), r.groupProblems(active.advice))
 	slices.SortStableFunc(view.Problems, func(x, y problem) int { return jobs.CompareFindings(x.Finding, y.Finding) })
-	view.More = max(0, len(view.Problems)-maxProblems)
-	view.Problems = view.Problems[:len(view.Problems)-view.More]
+	view.More += max(0, len(view.Problems)-maxProblems)
+	view.Problems = view.Problems[:min(len(view.Problems), maxProblems)]
 	return r.part("health", view)
 }
 
@@ -119,14 +122,21 @@ func (r *request) gatherFindings(view *healthView) []finding.Finding {
 }
 
 // queueKinds has the badges that the list of queues uses for the same findings, by source.
-var queueKinds = map[string]jobs.Kind{finding.Stall: jobs.Stalled, finding.Push: jobs.NotPushed}
+var queueKinds = map[string]jobs.Kind{finding.Stall: jobs.Stalled, finding.Push: jobs.NotPushed, finding.DeadLetters: jobs.Warning}
 
 // showFindings adds a line to the view for each finding.
 func (r *request) showFindings(view *healthView, found []finding.Finding) {
+	warnings := map[string]int{}
 	for _, f := range found {
-		if f.Severity == finding.Risk && f.Source == finding.Cluster {
+		if f.Severity == finding.Warning {
+			warnings[f.Source]++
+		}
+		switch {
+		case f.Severity == finding.Risk && f.Source == finding.Cluster:
 			view.Risks = append(view.Risks, f)
-		} else {
+		case f.Severity == finding.Warning && warnings[f.Source] > maxWarningsPerSource:
+			view.More++
+		default:
 			view.Problems = append(view.Problems, r.findingLine(f))
 		}
 	}

@@ -19,6 +19,9 @@ func TestOverviewShowsOnlyPermittedFindings(t *testing.T) {
 	site.Node.Findings().Add(finding.Source{Name: finding.Push, Shared: true, Check: func() []finding.Finding {
 		return []finding.Finding{{Severity: finding.Warning, Topic: "wages", Group: "bank", What: "the wages wait for hooks.example", Redacted: "the wages wait"}}
 	}})
+	site.Node.Findings().Add(finding.Source{Name: finding.Mirror, Shared: true, Check: func() []finding.Finding {
+		return slices.Repeat([]finding.Finding{{Severity: finding.Warning, What: "these must not push out the other lines"}}, 10)
+	}})
 	const path = "/overview/health"
 	site.user("operator", "describe cluster").get(path).want(200, "its fan is loud", "oil it", "ACLs hide 1 finding", "!wages")
 	site.user("topic-only", "describe topic wages").get(path).want(200, "Nothing is stuck", "!wages")

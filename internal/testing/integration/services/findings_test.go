@@ -1,6 +1,7 @@
 package services_test
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -128,5 +129,20 @@ func TestUnmountedAndUnwritableDisksAreFindings(t *testing.T) {
 		r.Publish("orders", 1)
 		want("cannot be written")
 		r.Mend()
+	})
+}
+
+func TestUnwritableDeadLetterIsAFinding(t *testing.T) {
+	t.Parallel()
+	simrig.Run(t, simtest.Config{Seed: longtest.Seed(t), Nodes: 1, HTTP: true}, func(r *simrig.Rig) {
+		r.Client = r.Connect()
+		r.Call(http.MethodPut, "queues/jobs", `{"partitions":1,"ttl":"1s"}`)
+		_, err := r.Client.Admin.DeleteTopics(r.T.Context(), "dlq.jobs")
+		r.Must(err)
+		r.Call(http.MethodPost, "topics/jobs/messages", "job")
+		r.Pass(10 * time.Second)
+		if status, found := findingsFrom(r, finding.DeadLetters); len(found) != 1 || !status.Well {
+			r.T.Errorf("the findings are %+v", status.Findings)
+		}
 	})
 }

@@ -54,7 +54,11 @@ func declareQueue(ctx context.Context, c *admin.Client, q *declared.Queue, m dec
 	if q.Absent {
 		deleted, err := admin.DeleteQueue(ctx, c, spec.Queue, admin.QueueDeletion{IfExists: true, DryRun: m.DryRun})
 		o = q.Outcome(err == nil && deleted.Result != "missing")
-		if o.Differs() && deleted.Ready != nil && *deleted.Ready > 0 {
+		switch {
+		case !o.Differs():
+		case deleted.Ready == nil:
+			o.Detail = "with an unknown number of unfinished jobs"
+		case *deleted.Ready > 0:
 			o.Detail = "with " + units.Plural(*deleted.Ready, "unfinished job")
 		}
 		return o, err

@@ -57,10 +57,7 @@ func (s *Service) addContents(ctx context.Context, c queueapi.Caller, e declared
 	defer end()
 	f := future{Service: s, caller: c, defs: s.Queues.Definitions()}
 	var topic *cluster.Topic
-	queue := f.gatewayQueue(ctx, e)
-	switch t := e.Thing.(type) {
-	case *declared.Queue:
-		queue = f.defs.Queue(queueapi.Queue{Topic: t.Name, Group: cmp.Or(t.Group, t.Name)})
+	switch e.Thing.(type) {
 	case *declared.Topic:
 		topic = f.defs.Topic(e.Name)
 	case *declared.AMQPQueue:
@@ -70,13 +67,13 @@ func (s *Service) addContents(ctx context.Context, c queueapi.Caller, e declared
 	if topic != nil {
 		after, err = f.defs.With(&cluster.DeleteTopic{ID: topic.ID})
 	} else {
-		after, err = f.defs.WithoutQueue(queue, false)
+		after, err = f.defs.WithoutQueue(f.gatewayQueue(ctx, e), false)
 	}
 	if err != nil {
 		return err
 	}
 	if contents := s.Queues.WouldDelete(ctx, c, f.defs, after); contents != nil {
-		o.Detail = cmp.Or(o.Detail, "with "+contents.Total()) // a plain queue has its count already, unless a leader is missing
+		o.Detail = "with " + contents.Total()
 	}
 	return nil
 }

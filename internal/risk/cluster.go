@@ -110,7 +110,7 @@ type Outcome struct {
 	Stopped []*Group
 
 	// Strained are those in which no majority is fit, and of which a fit replica would go. They also include
-	// those whose majority would need a node that has as bad a problem as the one that goes.
+	// those whose majority would need a failed node, when the one that goes has failed too.
 	Strained []*Group
 }
 
@@ -217,8 +217,8 @@ func (j *judge) dependsOnImpaired(g *Group, gone []int32) bool {
 	if j.strained(g) {
 		return slices.ContainsFunc(gone, g.isFitVoter)
 	}
-	healthy := slices.DeleteFunc(slices.Clone(j.ready(g)), func(id int32) bool { return j.nodes[id].Health != Healthy })
-	return j.asVoters(g, g.Voters, healthy, 0, gone).Effect != None
+	working := slices.DeleteFunc(slices.Clone(j.ready(g)), func(id int32) bool { return j.nodes[id].Health == Failed })
+	return j.asVoters(g, g.Voters, working, 0, gone).Effect != None
 }
 
 func (j *judge) strained(g *Group) bool {

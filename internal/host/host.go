@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -43,7 +42,7 @@ type Host struct {
 	fewNodes  *wire.RateLog             // clients cause its lines
 	started   atomic.Pointer[time.Time] // nil: the node may not be used yet
 	clock     atomic.Pointer[clock.Clock]
-	effective atomic.Pointer[cachedSettings]
+	effective node.SettingsCache
 
 	running, ctx context.Context
 	stop, cancel context.CancelFunc
@@ -104,33 +103,8 @@ func (h *Host) Context() context.Context { return h.ctx }
 // Sleep waits for d. It returns false if Stop is called first.
 func (h *Host) Sleep(d time.Duration) bool { return wait.For(h.running, d) }
 
-// cachedSettings are the node's settings for one image.
-type cachedSettings struct {
-	image    *cluster.Image
-	layers   configs.BrokerConfig
-	settings *configs.Settings
-}
-
 // Settings returns the node's current configs, typed. The pointer stays the same until one changes.
-func (h *Host) Settings() *configs.Settings {
-	image := h.node.Image()
-	last := h.effective.Load()
-	if last != nil && last.image == image {
-		return last.settings
-	}
-	c := &cachedSettings{image: image, layers: h.node.Configs()}
-	if last != nil && maps.Equal(last.layers.Static, c.layers.Static) && maps.Equal(last.layers.DynamicDefault, c.layers.DynamicDefault) && maps.Equal(last.layers.Dynamic, c.layers.Dynamic) {
-		c.layers, c.settings = last.layers, last.settings
-	} else {
-		effective, err := configs.EffectiveBroker(c.layers)
-		if err != nil {
-			h.Log.Warn("the broker has invalid configs; their defaults are used", "cause", err)
-		}
-		c.layers.Static, c.settings = maps.Clone(c.layers.Static), &effective // an embedding program owns that map
-	}
-	h.effective.Store(c)
-	return c.settings
-}
+func (h *Host) Settings() *configs.Settings { return h.effective.Get(h.node, h.Log) }
 
 // Clip limits how much of a client's text a message repeats.
 func Clip(s string) string {

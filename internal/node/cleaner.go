@@ -86,8 +86,7 @@ func interrupted(ctx context.Context, err error) bool {
 }
 
 func (c *cleaner) settings() configs.CleanerSettings {
-	s, _ := configs.EffectiveBroker(c.node.Configs()) // an invalid value counts as the default
-	return s.Cleaner
+	return c.node.brokerSettings().Cleaner
 }
 
 // candidate is a log that should be compacted.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/replication"
@@ -233,7 +232,7 @@ func (n *Node) runBalance(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		s, _ := configs.EffectiveBroker(n.Configs()) // an invalid value counts as the default
+		s := n.brokerSettings()
 		if s.AutoLeaderRebalance {
 			ripe = n.balance(ctx, ripe)
 		}

@@ -129,6 +129,8 @@ type Node struct {
 	// confirmsLevel is the feature level that this process confirms to the others. It is 0 until recordHold has run.
 	confirmsLevel atomic.Uint32
 
+	effective SettingsCache
+
 	moving   atomic.Pointer[moveTable]
 	replicas replicaTable
 	suspects suspects

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"math"
 	"path/filepath"
 	"slices"
@@ -50,8 +49,7 @@ func (n *Node) runReconcile(ctx context.Context) {
 // reconciled is what the last reconcile has done.
 type reconciled struct {
 	image    *cluster.Image
-	configs  configs.BrokerConfig
-	settings *configs.Settings // typed
+	settings *configs.Settings
 	unopened []cluster.TopicID // topics with replicas that could not be opened and may open later
 }
 
@@ -70,8 +68,8 @@ func (r *localReplica) unopened() bool {
 func (n *Node) reconcile(ctx context.Context) {
 	_ = n.raft.ReviveVotes() // whoever needs the vote file reports what is wrong with it
 	image := n.machine.Image()
-	layers := n.Configs()
-	since, settings := n.applied.image, n.applied.settings
+	settings := n.brokerSettings()
+	since := n.applied.image
 	changed := map[cluster.TopicID]bool{}
 	for was, is := range image.TopicsChangedSince(since) {
 		changed[cmp.Or(is, was).ID] = true
@@ -79,20 +77,15 @@ func (n *Node) reconcile(ctx context.Context) {
 	for _, id := range n.applied.unopened {
 		changed[id] = true
 	}
-	if old := n.applied.configs; since == nil || !maps.Equal(layers.Dynamic, old.Dynamic) || !maps.Equal(layers.DynamicDefault, old.DynamicDefault) {
+	if settings != n.applied.settings {
 		for t := range image.Topics() {
 			changed[t.ID] = true
 		}
-		s, err := configs.EffectiveBroker(layers)
-		if settings = &s; err != nil {
-			n.opts.Logger.Warn("the node has invalid configs; their defaults are used", "error", err)
-		} else {
-			n.raft.SetCatchupRates(max(0, s.CatchUpSendBytesPerSecond), max(0, s.CatchUpReceiveBytesPerSecond))
-		}
+		n.raft.SetCatchupRates(max(0, settings.CatchUpSendBytesPerSecond), max(0, settings.CatchUpReceiveBytesPerSecond))
 	}
 	n.closeDeleted(image, changed)
 	n.removeMoved(ctx, image, changed)
-	n.applied = reconciled{image, layers, settings, n.openMissing(ctx, image, settings, changed)}
+	n.applied = reconciled{image, settings, n.openMissing(ctx, image, settings, changed)}
 	n.moving.Store(n.moving.Load().after(image, changed))
 	select {
 	case <-n.closed: // drop the older one
@@ -491,8 +484,7 @@ func (n *Node) retain() {
 }
 
 func (n *Node) retentionInterval() time.Duration {
-	s, _ := configs.EffectiveBroker(n.Configs()) // an invalid value counts as the default
-	return max(minRetentionCheck, units.Millis(s.RetentionCheckIntervalMillis))
+	return max(minRetentionCheck, units.Millis(n.brokerSettings().RetentionCheckIntervalMillis))
 }
 
 // eachReplica calls f for the replicas that are open.

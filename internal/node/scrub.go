@@ -6,7 +6,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
@@ -62,8 +61,7 @@ func (r *localReplica) scrubDue(now time.Time) bool {
 }
 
 func (n *Node) scrubDays() int64 {
-	s, _ := configs.EffectiveBroker(n.Configs()) // an invalid value counts as the default
-	return int64(s.ScrubDays)
+	return int64(n.brokerSettings().ScrubDays)
 }
 
 // scrubRate returns the bytes a second that are needed to read everything within days.

@@ -113,7 +113,7 @@ func (g *Groups) askEpochEnds(epochs map[group.LogEpoch]bool) map[group.LogEpoch
 	for e := range epochs {
 		asked.Add(1)
 		ask := peercall.EpochEndRequest{Key: peercall.Key{Topic: e.Topic, Partition: e.Partition}, Epoch: e.Epoch}
-		peercall.EpochEnd.Ask(ctx, g.peers, ask, func(a peercall.EpochEndAnswer, err error) {
+		peercall.AskLeader(ctx, g.peers, peercall.EpochEnd, ask, func(a peercall.EpochEndAnswer, err error) {
 			defer asked.Done()
 			mu.Lock()
 			defer mu.Unlock()

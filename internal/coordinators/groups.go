@@ -57,7 +57,7 @@ func NewGroups(cfg Config) *Groups {
 		},
 	})
 	g.metrics = newGroupMetrics(cfg.Registerer, g)
-	peercall.EpochEnd.Handle(cfg.Peers, answerEpochEnd)
+	peercall.HandleAsLeader(cfg.Peers, peercall.EpochEnd, answerEpochEnd)
 	return g
 }
 

@@ -46,7 +46,7 @@ func (t *Transactions) CheckNotOpen(ctx context.Context, m Marker) error {
 		req := peercall.TransactionOpenRequest{
 			Key: peercall.Key{Topic: topic.ID, Partition: i}, Producer: m.ProducerID, MarkerTopic: m.Topic, MarkerPartition: m.Partition,
 		}
-		peercall.TransactionOpen.Ask(ctx, t.peers, req, func(a peercall.TransactionOpenAnswer, err error) {
+		peercall.AskLeader(ctx, t.peers, peercall.TransactionOpen, req, func(a peercall.TransactionOpenAnswer, err error) {
 			if leader := t.node.Leader(topic.ID, i).Node; err != nil && (leader < 0 || !t.node.Alive(leader)) {
 				err = nil
 			} else if a.Open {

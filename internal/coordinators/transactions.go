@@ -76,7 +76,7 @@ func NewTransactions(cfg Config, groups *Groups) *Transactions {
 	t.markers = &markerSender{Transactions: t}
 	t.markers.remote.Most, t.markers.remote.Send = mostMarkers, t.markers.request
 	cfg.Peers.Handle(t.answerPeer, peercall.WriteMarkers, peercall.AddToTransactions)
-	peercall.TransactionOpen.Handle(cfg.Peers, t.answerOpen)
+	peercall.HandleAsLeader(cfg.Peers, peercall.TransactionOpen, t.answerOpen)
 	return t
 }
 

@@ -7,7 +7,8 @@
 // To add a call, give it a number in calls.go, register its handler in the constructor of the
 // service that answers it, and describe it in docs/internals/peer-protocol.md. Ask it only from the
 // feature level on at which all nodes know it. A call to the leader of a partition is a
-// [LeaderCall], with its request and answer in messages.go.
+// [LeaderCall], with its request and answer in messages.go. Register its handler with
+// [HandleAsLeader], and make the call with [AskLeader] or [AskLeaderOnce].
 //
 // # Goroutines and locks
 //

@@ -8,21 +8,31 @@ import (
 	"testing"
 )
 
+func encode[Q request[Q], A answer[A]](c LeaderCall[Q, A], req Q) []byte {
+	return req.pack().encode(Call(c))
+}
+
+func parse[Q request[Q], A answer[A]](c LeaderCall[Q, A], b []byte) (req Q, err error) {
+	f, err := parseFrame(Call(c), b)
+	return req.unpack(f), err
+}
+
 // released checks a request and its answer against their bytes, in both directions.
 func released[Q request[Q], A answer[A]](c LeaderCall[Q, A], req Q, a A) func(*testing.T, []byte, []byte) {
 	return func(t *testing.T, requestBytes, answerBytes []byte) {
-		if got := c.encode(req); !bytes.Equal(got, requestBytes) {
+		if got := encode(c, req); !bytes.Equal(got, requestBytes) {
 			t.Errorf("the request is %x, want %x", got, requestBytes)
 		}
-		if got, err := c.parse(requestBytes); err != nil || !reflect.DeepEqual(got, req) {
+		if got, err := parse(c, requestBytes); err != nil || !reflect.DeepEqual(got, req) {
 			t.Errorf("the request is read as %+v, %v", got, err)
 		}
-		if got := encodeAnswer(a); !bytes.Equal(got, answerBytes) {
+		if got := encodeAnswer(a.pack()); !bytes.Equal(got, answerBytes) {
 			t.Errorf("the answer is %x, want %x", got, answerBytes)
 		}
-		got, err := parseAnswer[A](answerBytes)
+		number, body, err := parseAnswer(answerBytes)
 		clear(answerBytes) // the connection uses them again
-		if err != nil || !reflect.DeepEqual(got, a) {
+		var none A
+		if got := none.unpack(number, body); err != nil || !reflect.DeepEqual(got, a) {
 			t.Errorf("the answer is read as %+v, %v", got, err)
 		}
 	}
@@ -71,11 +81,14 @@ func TestLeaderCallsStayAsReleased(t *testing.T) {
 
 func TestPurgeAnswerCarriesItsCounts(t *testing.T) {
 	want := PurgeAnswer{HighWatermark: 9, Counted: true, Jobs: 5, Locked: 2}
-	encoded := encodeAnswer(want)
-	if got, err := parseAnswer[PurgeAnswer](encoded); err != nil || got != want {
-		t.Errorf("it is read as %+v, %v", got, err)
+	number, body, err := parseAnswer(encodeAnswer(want.pack()))
+	if err != nil {
+		t.Fatal(err)
 	}
-	if got, err := parseAnswer[Watermark](encoded); err != nil || got.HighWatermark != 9 {
-		t.Errorf("an earlier release reads it as %+v, %v", got, err)
+	if got := (PurgeAnswer{}).unpack(number, body); got != want {
+		t.Errorf("it is read as %+v", got)
+	}
+	if got := (Watermark{}).unpack(number, body); got.HighWatermark != 9 {
+		t.Errorf("an earlier release reads it as %+v", got)
 	}
 }

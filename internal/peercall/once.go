@@ -19,74 +19,91 @@ func NotDone(err error) bool {
 	return refused || errors.Is(err, peer.ErrNotConnected) || errors.Is(err, peer.ErrQueueFull)
 }
 
-// AskOnce makes one attempt of a call that may do harm if it arrives twice. The call's handler
+// AskLeaderOnce makes one attempt of a call that may do harm if it arrives twice. The call's handler
 // must report an error only if it has done nothing. Unless the error wraps [ErrNotDone], the call
 // may have been carried out.
-func (c LeaderCall[Q, A]) AskOnce(p *Peers, req Q, done func(A, error)) {
-	var none A
-	notDone := func(why error) { done(none, fmt.Errorf("%w: %w", ErrNotDone, why)) }
-	switch leader := p.node.Leader(req.key().Topic, req.key().Partition).Node; {
+func AskLeaderOnce[Q request[Q], A answer[A]](p *Peers, c LeaderCall[Q, A], req Q, done func(A, error)) {
+	newPendingCall(p, c, req, done).attemptOnce()
+}
+
+func (c *pendingCall) attemptOnce() {
+	c.once = true
+	switch leader := c.peers.node.Leader(c.key.Topic, c.key.Partition).Node; {
 	case leader < 0:
-		notDone(ErrNoLeader)
-	case leader == p.node.NodeID():
-		c.asLeader(p, req, func(a A, err error) {
-			if err != nil {
-				notDone(err)
-				return
-			}
-			done(a, nil)
-		})
+		c.notDone(ErrNoLeader)
+	case leader == c.peers.node.NodeID():
+		c.Here()
 	default:
-		p.Ask(leader, c.encode(req), func(b []byte, err error) {
+		c.peers.Ask(leader, c.Encode(), func(b []byte, err error) {
 			switch {
 			case NotDone(err):
-				notDone(err)
+				c.notDone(err)
 			case err != nil:
-				done(none, err)
+				c.fail(err)
 			default:
-				done(parseAnswer[A](b))
+				c.typed.finish(parseAnswer(b))
 			}
 		})
 	}
 }
 
-// AwaitOnce is AskOnce for a caller that waits, for at most within or until ctx ends. Stalls do not count.
+func (c *pendingCall) notDone(why error) { c.fail(fmt.Errorf("%w: %w", ErrNotDone, why)) }
+
+// AwaitLeaderOnce is AskLeaderOnce for a caller that waits, for at most within or until ctx ends. Stalls do not count.
 // Then the error is [ErrNoAnswer], and late, unless it is nil, is called when the attempt is over.
-func (c LeaderCall[Q, A]) AwaitOnce(ctx context.Context, p *Peers, within time.Duration, req Q, late func()) (A, error) {
-	type result struct {
+func AwaitLeaderOnce[Q request[Q], A answer[A]](ctx context.Context, p *Peers, c LeaderCall[Q, A], within time.Duration, req Q, late func()) (A, error) {
+	var result struct {
 		answer A
 		err    error
 	}
-	results := make(chan result, 1) // the side that fills it first decides whether the answer is late
-	c.AskOnce(p, req, func(a A, err error) {
-		select {
-		case results <- result{a, err}:
-		default:
-			if late != nil {
-				late()
-			}
+	race := make(answerRace, 1)
+	AskLeaderOnce(p, c, req, func(a A, err error) {
+		result.answer = a
+		result.err = err
+		if !race.enter() && late != nil {
+			late()
 		}
 	})
+	if !race.await(ctx, p, within) {
+		var none A
+		return none, ErrNoAnswer
+	}
+	return result.answer, result.err
+}
+
+// answerRace decides whether an answer has arrived before its caller stopped waiting. It has the capacity 1,
+// and the side that fills it first wins.
+type answerRace chan struct{}
+
+// enter reports whether this side is the first.
+func (r answerRace) enter() bool {
+	select {
+	case r <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// await reports whether the answer has arrived in time.
+func (r answerRace) await(ctx context.Context, p *Peers, within time.Duration) bool {
 	end := p.host.Stalls.Now().Add(within)
 	timer := time.NewTimer(within)
 	defer timer.Stop()
 	for left := within; left > 0 && ctx.Err() == nil; left = end.Sub(p.host.Stalls.Now()) {
 		timer.Reset(left)
 		select {
-		case r := <-results:
-			return r.answer, r.err
+		case <-r:
+			return true
 		case <-ctx.Done():
 		case <-timer.C:
 		}
 	}
-	select {
-	case results <- result{}:
-		var none A
-		return none, ErrNoAnswer
-	default:
-		r := <-results
-		return r.answer, r.err
+	if r.enter() {
+		return false
 	}
+	<-r // only a receive makes the result visible to this goroutine
+	return true
 }
 
 // PauseAfter waits before a caller repeats a call that has failed that many times before. It returns

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"reflect"
 	"testing"
@@ -13,8 +14,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/protocol"
+	"github.com/fanfold/fanfold/replication/peer"
 )
 
 // Nodes of earlier releases read these bytes.
@@ -34,12 +37,12 @@ func TestBytesStayAsReleased(t *testing.T) {
 
 // Whatever is accepted means the same when it is encoded again.
 func FuzzCodec(f *testing.F) {
-	f.Add(Hold.encode(HoldRequest{Key{"g", [16]byte{9}, 7}, 1, 2, 3, []byte{4}}))
+	f.Add(encode(Hold, HoldRequest{Key{"g", [16]byte{9}, 7}, 1, 2, 3, []byte{4}}))
 	f.Add(Failure(kerr.OffsetOutOfRange))
 	f.Add([]byte{failed, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if req, err := Hold.parse(b); err == nil {
-			if again, err := Hold.parse(Hold.encode(req)); err != nil || !reflect.DeepEqual(again, req) {
+		if req, err := parse(Hold, b); err == nil {
+			if again, err := parse(Hold, encode(Hold, req)); err != nil || !reflect.DeepEqual(again, req) {
 				t.Errorf("%+v comes back as %+v, %v", req, again, err)
 			}
 		}
@@ -98,11 +101,64 @@ func TestLeaderIsAskedUntilItAnswers(t *testing.T) {
 		p := New(nil, electingNode{time.Now().Add(3 * time.Second), time.Now().Add(6 * time.Second)})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := View.Await(ctx, p, ViewRequest{}); !errors.Is(err, kerr.LeaderNotAvailable) {
+		if _, err := AwaitLeader(ctx, p, View, ViewRequest{}); !errors.Is(err, kerr.LeaderNotAvailable) {
 			t.Errorf("without a leader: %v", err)
 		}
-		if a, err := View.Await(t.Context(), p, ViewRequest{}); err != nil || a.HighWatermark != 5 || string(a.View) != "x" {
+		if a, err := AwaitLeader(t.Context(), p, View, ViewRequest{}); err != nil || a.HighWatermark != 5 || string(a.View) != "x" {
 			t.Errorf("%+v, %v", a, err)
 		}
 	})
+}
+
+// slowNode lets node 2 lead, which responds after a delay.
+type slowNode struct {
+	delay    time.Duration
+	response []byte
+	err      error
+}
+
+func (slowNode) NodeID() int32 { return 1 }
+
+func (slowNode) Leader([16]byte, int32) node.Leadership { return node.Leadership{Node: 2} }
+
+func (n slowNode) Ask(_ int32, _ []byte, done Reply) {
+	time.AfterFunc(n.delay, func() { done(n.response, n.err) })
+}
+
+func TestSingleAttemptReportsWhetherItMayHaveRun(t *testing.T) {
+	valid := []byte{0, 0, 0, 0, 0, 0, 0, 5}
+	broken := errors.New("the connection broke")
+	for name, c := range map[string]struct {
+		node    Node
+		want    error
+		notDone bool
+		late    bool
+	}{
+		"in time":       {node: slowNode{delay: time.Second, response: valid}},
+		"late":          {node: slowNode{delay: 3 * time.Second, response: valid}, want: ErrNoAnswer, late: true},
+		"malformed":     {node: slowNode{response: valid[:7]}, want: ErrMalformed},
+		"lost":          {node: slowNode{err: broken}, want: broken},
+		"not connected": {node: slowNode{err: peer.ErrNotConnected}, want: peer.ErrNotConnected, notDone: true},
+		"no leader":     {node: electingNode{elected: time.Date(3000, 1, 1, 0, 0, 0, 0, time.UTC)}, want: ErrNoLeader, notDone: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := New(host.New(nil, slog.Default()), c.node)
+				late := make(chan struct{})
+				a, err := AwaitLeaderOnce(t.Context(), p, HighWatermark, 2*time.Second, Key{}, func() { close(late) })
+				if !errors.Is(err, c.want) || errors.Is(err, ErrNotDone) != c.notDone || (a.HighWatermark == 5) != (c.want == nil) {
+					t.Errorf("got %+v and %v, want the error %v", a, err, c.want)
+				}
+				wasLate := false
+				select {
+				case <-late:
+					wasLate = true
+				case <-time.After(time.Minute):
+				}
+				if wasLate != c.late {
+					t.Errorf("late was called: %t, want %t", wasLate, c.late)
+				}
+			})
+		})
+	}
 }

@@ -39,7 +39,7 @@ type Progress struct {
 func (s *Service) Progress(ctx context.Context, k share.Key) (Progress, error) {
 	end := make(chan int64, 1)
 	var unreachable error
-	peercall.HighWatermark.Ask(ctx, s.peers, peercall.Key(k), func(a peercall.Watermark, err error) {
+	peercall.AskLeader(ctx, s.peers, peercall.HighWatermark, peercall.Key(k), func(a peercall.Watermark, err error) {
 		unreachable = err
 		end <- a.HighWatermark
 	})
@@ -60,7 +60,7 @@ func (s *Service) Progress(ctx context.Context, k share.Key) (Progress, error) {
 // Peek returns what a group does with the records from an offset on, in at most that many runs,
 // as queuewire encodes it. The view is empty if the group has not begun with the partition.
 func (s *Service) Peek(ctx context.Context, k share.Key, from int64, runs int) ([]byte, error) {
-	a, err := peercall.View.Await(ctx, s.peers, peercall.ViewRequest{Key: peercall.Key(k), From: from, MaxRuns: runs})
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.View, peercall.ViewRequest{Key: peercall.Key(k), From: from, MaxRuns: runs})
 	return a.View, err
 }
 
@@ -77,7 +77,7 @@ func (s *Service) LoadIfBegun(ctx context.Context, k share.Key) (begun bool, err
 func (s *Service) RoughCount(ctx context.Context, e catalog.Entry) (sum queuewire.Counts, _ error) {
 	views := make([]queuewire.View, len(e.Log.Partitions))
 	err := eachPartition(e.Log, e.Group, func(k peercall.Key) error {
-		if end, err := peercall.HighWatermark.Await(ctx, s.peers, k); end.HighWatermark == 0 {
+		if end, err := peercall.AwaitLeader(ctx, s.peers, peercall.HighWatermark, k); end.HighWatermark == 0 {
 			return err // it never had a job, so its state need not be loaded
 		}
 		encoded, err := s.Peek(ctx, share.Key(k), 0, 0)
@@ -109,7 +109,7 @@ func (s *Service) purge(ctx context.Context, req peercall.PurgeRequest) (none qu
 	if begun, err := s.begun(ctx, share.Key(req.Key)); !begun {
 		return none, err
 	}
-	a, err := peercall.Purge.Await(ctx, s.peers, req)
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.Purge, req)
 	if err != nil {
 		return none, err
 	}
@@ -124,7 +124,7 @@ func (s *Service) Redrive(ctx context.Context, k share.Key, first, last int64, d
 	if begun, err := s.begun(ctx, k); !begun {
 		return err
 	}
-	return refusal(peercall.Redrive.Await(ctx, s.peers, peercall.RedriveRequest{Key: peercall.Key(k), First: first, Last: last, DelayMillis: delay.Milliseconds()}))
+	return refusal(peercall.AwaitLeader(ctx, s.peers, peercall.Redrive, peercall.RedriveRequest{Key: peercall.Key(k), First: first, Last: last, DelayMillis: delay.Milliseconds()}))
 }
 
 // refusing puts an error into the answer if another attempt would not help.
@@ -147,7 +147,7 @@ func refusal(a peercall.RedriveAnswer, err error) error {
 // Replay delivers the finished records from first to last to a group again. Unlike Rewind, it keeps all that
 // are not finished.
 func (s *Service) Replay(ctx context.Context, k share.Key, first, last int64) error {
-	return refusal(peercall.Replay.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last}))
+	return refusal(peercall.AwaitLeader(ctx, s.peers, peercall.Replay, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last}))
 }
 
 // Rewind makes a group begin anew in several partitions. It returns an error or nil
@@ -171,7 +171,7 @@ func (s *Service) rewindBy(ctx context.Context, call rewindCall, keys []share.Ke
 			continue
 		}
 		wg.Add(1)
-		call.Ask(ctx, s.peers, peercall.RewindRequest{Key: peercall.Key(k), Offset: offset(i)}, func(a peercall.RedriveAnswer, err error) {
+		peercall.AskLeader(ctx, s.peers, call, peercall.RewindRequest{Key: peercall.Key(k), Offset: offset(i)}, func(a peercall.RedriveAnswer, err error) {
 			errs[i] = refusal(a, err)
 			wg.Done()
 		})

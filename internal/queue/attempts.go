@@ -36,7 +36,7 @@ func (s *Service) RestoreHistories(ctx context.Context, k share.Key, histories [
 			body = binary.AppendUvarint(body, uint64(len(h.History)))
 			body = append(body, h.History...)
 		}
-		if _, err := peercall.RestoreHistories.Await(ctx, s.peers, peercall.HistoriesRequest{Key: peercall.Key(k), Histories: body}); err != nil {
+		if _, err := peercall.AwaitLeader(ctx, s.peers, peercall.RestoreHistories, peercall.HistoriesRequest{Key: peercall.Key(k), Histories: body}); err != nil {
 			return err
 		}
 	}

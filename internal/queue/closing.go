@@ -48,7 +48,7 @@ func (s *Service) Reopen(ctx context.Context, q *cluster.Queue) error {
 // AwaitSealed returns when the leaders of a sealed queue take no more records, and have committed the others.
 func (s *Service) AwaitSealed(ctx context.Context, e catalog.Entry) error {
 	return eachPartition(e.Log, e.Group, func(k peercall.Key) error {
-		_, err := peercall.Seal.Await(ctx, s.peers, peercall.IndexRequest{Key: k, Index: s.node.Image().Index()})
+		_, err := peercall.AwaitLeader(ctx, s.peers, peercall.Seal, peercall.IndexRequest{Key: k, Index: s.node.Image().Index()})
 		return err
 	})
 }

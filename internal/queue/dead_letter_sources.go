@@ -19,7 +19,7 @@ import (
 
 // DeadLetterSources returns the queues whose dead letters are among the records of a partition from first to last.
 func (s *Service) DeadLetterSources(ctx context.Context, k share.Key, first, last int64) (sources sharehub.Sources, _ error) {
-	a, err := peercall.DeadLetterSources.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last})
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.DeadLetterSources, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last})
 	if err == nil {
 		a.Result, err = peercall.Decode(a.Result)
 	}
@@ -44,7 +44,7 @@ const latestRead = 100
 func (s *Service) HasOtherRecords(ctx context.Context, t *cluster.Topic, of queuewire.Queue) (bool, error) {
 	var found atomic.Bool
 	err := eachPartition(t, t.Name, func(k peercall.Key) error {
-		end, err := peercall.HighWatermark.Await(ctx, s.peers, k)
+		end, err := peercall.AwaitLeader(ctx, s.peers, peercall.HighWatermark, k)
 		if end.HighWatermark == 0 {
 			return err
 		}

@@ -121,7 +121,7 @@ func (s *Service) Offsets(ctx context.Context, t *cluster.Topic, at queuewire.Po
 
 // Offset is Offsets for one partition.
 func (s *Service) Offset(ctx context.Context, topic [16]byte, partition int32, at queuewire.Position) (offset, below int64, _ error) {
-	a, err := peercall.OffsetAt.Await(ctx, s.peers, peercall.OffsetRequest{Key: peercall.Key{Topic: topic, Partition: partition}, Position: at})
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.OffsetAt, peercall.OffsetRequest{Key: peercall.Key{Topic: topic, Partition: partition}, Position: at})
 	return a.Offset, a.Below, err
 }
 
@@ -214,7 +214,7 @@ func (s *Service) awaitWorking(ctx context.Context, e catalog.Entry, was *cluste
 	}
 	if loads || limitsLength(e.Queue) {
 		_ = eachPartition(e.Log, e.Group, func(k peercall.Key) error {
-			_, err := peercall.Load.Await(ctx, s.peers, k)
+			_, err := peercall.AwaitLeader(ctx, s.peers, peercall.Load, k)
 			return err
 		})
 	}

@@ -33,7 +33,7 @@ func (s *Service) SyncGroup(ctx context.Context, group string) (peercall.GroupAn
 	req := peercall.IndexRequest{Key: coordinatorOf(offsets, group), Index: s.node.Image().Index()}
 	for failures := 0; ; failures++ {
 		_, _ = s.groups.AwaitLeader(ctx, offsets, int(req.Partition)) // saves a pause after a start
-		a, err := peercall.SyncGroup.AwaitOnce(ctx, s.peers, AdminWait/6, req, nil)
+		a, err := peercall.AwaitLeaderOnce(ctx, s.peers, peercall.SyncGroup, AdminWait/6, req, nil)
 		if err == nil {
 			return a, s.awaitIndex(ctx, a.Index)
 		}

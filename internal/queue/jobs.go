@@ -31,14 +31,14 @@ type jobsResult struct {
 // JobStates returns what a group does with some records of a partition. The error is OFFSET_OUT_OF_RANGE if one
 // has not been published, and GROUP_ID_NOT_FOUND if the group has not begun with the partition.
 func (s *Service) JobStates(ctx context.Context, k share.Key, offsets []int64) ([]queuewire.JobState, error) {
-	a, err := peercall.Jobs.Await(ctx, s.peers, peercall.JobsRequest{Key: peercall.Key(k), Offsets: offsets})
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.Jobs, peercall.JobsRequest{Key: peercall.Key(k), Offsets: offsets})
 	r, err := jobsResultOf(a, err, len(offsets))
 	return r.States, err
 }
 
 // ChangeJob changes a job if it waits, and returns its state afterwards. Errors are as for JobStates.
 func (s *Service) ChangeJob(ctx context.Context, req peercall.ChangeJobRequest) (state queuewire.JobState, changed bool, _ error) {
-	a, err := peercall.ChangeJob.Await(ctx, s.peers, req)
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.ChangeJob, req)
 	r, err := jobsResultOf(a, err, 1)
 	if err != nil {
 		return state, false, err
@@ -64,7 +64,7 @@ func (s *Service) Hold(ctx context.Context, k share.Key, offset int64, begin boo
 
 // Due returns a view whose runs are delayed records, in the order in which they are due, as queuewire encodes it.
 func (s *Service) Due(ctx context.Context, k share.Key, runs int) ([]byte, error) {
-	a, err := peercall.Due.Await(ctx, s.peers, peercall.ViewRequest{Key: peercall.Key(k), MaxRuns: runs})
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.Due, peercall.ViewRequest{Key: peercall.Key(k), MaxRuns: runs})
 	return a.View, err
 }
 

@@ -58,8 +58,8 @@ func newLimiters(s *Service, reg prometheus.Registerer) *limiters {
 		},
 	})
 	s.peers.Handle(l.answerPeer, peercall.AskPermits, peercall.ClaimIDs)
-	peercall.ReportPermits.Handle(s.peers, s.chore((*sharehub.Partition).Report))
-	peercall.ClaimAll.Handle(s.peers, s.chore((*sharehub.Partition).ClaimAll))
+	peercall.HandleAsLeader(s.peers, peercall.ReportPermits, s.chore((*sharehub.Partition).Report))
+	peercall.HandleAsLeader(s.peers, peercall.ClaimAll, s.chore((*sharehub.Partition).ClaimAll))
 	return l
 }
 

@@ -109,7 +109,7 @@ func (s *sweep) isGone(ctx context.Context, who limiter.Holder) bool {
 		return true
 	}
 	key := peercall.Key{Group: s.group, Topic: who.Topic, Partition: who.Partition}
-	a, err := peercall.ReportPermits.Await(ctx, s.srv.peers, key)
+	a, err := peercall.AwaitLeader(ctx, s.srv.peers, peercall.ReportPermits, key)
 	return err == nil && a.NotBegun
 }
 
@@ -125,7 +125,7 @@ func (s *sweep) allClaimed(ctx context.Context, topic [16]byte) bool {
 	for number := range t.Partitions {
 		wg.Add(1)
 		key := peercall.Key{Group: s.group, Topic: topic, Partition: int32(number)}
-		peercall.ClaimAll.Ask(ctx, s.srv.peers, key, func(_ peercall.ChoreAnswer, err error) {
+		peercall.AskLeader(ctx, s.srv.peers, peercall.ClaimAll, key, func(_ peercall.ChoreAnswer, err error) {
 			failed.CompareAndSwap(false, err != nil)
 			wg.Done()
 		})

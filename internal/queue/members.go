@@ -21,7 +21,7 @@ func (s *Service) Members(ctx context.Context, id string) (g queuewire.Group, _ 
 	if offsets == nil {
 		return g, kerr.GroupIDNotFound
 	}
-	a, err := peercall.Members.Await(ctx, s.peers, coordinatorOf(offsets, id))
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.Members, coordinatorOf(offsets, id))
 	if err != nil {
 		return g, err
 	}

@@ -39,7 +39,7 @@ func (s *Service) MirrorOp(ctx context.Context, op *mirrorwire.QueueOp, maxBytes
 		return result, err
 	}
 	encoded, _ := json.Marshal(op) // this type cannot fail
-	answer, err := peercall.MirrorOp.Await(ctx, s.peers, peercall.MirrorOpRequest{Key: at, Op: encoded, MaxBytes: int64(maxBytes)})
+	answer, err := peercall.AwaitLeader(ctx, s.peers, peercall.MirrorOp, peercall.MirrorOpRequest{Key: at, Op: encoded, MaxBytes: int64(maxBytes)})
 	if err != nil {
 		return result, protocol.Errorf(kerr.CoordinatorNotAvailable, "the node that leads partition %d of %s does not respond", at.Partition, s.topicName(at.Topic))
 	}

@@ -49,7 +49,7 @@ func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, bat
 	header := [record.HeaderBytes]byte(batch)
 	end := s.Clock().Now().Add(publishWithin)
 	for failures := 0; ; failures++ {
-		a, err := peercall.Publish.AwaitOnce(ctx, s.peers, publishWithin, req, nil)
+		a, err := peercall.AwaitLeaderOnce(ctx, s.peers, peercall.Publish, publishWithin, req, nil)
 		switch {
 		case err == nil:
 			ignored, err := peercall.Decode(a.Result)

@@ -24,7 +24,7 @@ import (
 
 // MoveAhead gives the copies of dead letters from first to last the places of their originals.
 func (s *Service) MoveAhead(ctx context.Context, k share.Key, first, last int64) error {
-	_, err := peercall.MoveAhead.Await(ctx, s.peers, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last})
+	_, err := peercall.AwaitLeader(ctx, s.peers, peercall.MoveAhead, peercall.SpanRequest{Key: peercall.Key(k), First: first, Last: last})
 	return err
 }
 

@@ -19,7 +19,7 @@ func newScheduler(s *Service, reg prometheus.Registerer) *schedule.Scheduler {
 	scheduler := schedule.New(schedule.Config{
 		Host: s.host, Peers: s.peers, Hub: s.Hub, Queues: s, Node: s.node, Unfinished: s.unfinishedInAnyQueue, Open: s.openAllQueues, Registerer: reg,
 	})
-	peercall.Schedule.Handle(s.peers, waiting(s, scheduler.Answer))
+	peercall.HandleAsLeader(s.peers, peercall.Schedule, waiting(s, scheduler.Answer))
 	return scheduler
 }
 

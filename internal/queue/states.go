@@ -108,7 +108,7 @@ func (s *Service) removeStates(ctx context.Context, gone *cluster.DeletedQueue) 
 		return nil
 	}
 	return eachPartition(t, gone.Group, func(k peercall.Key) error {
-		_, err := peercall.RemoveState.AwaitOnce(ctx, s.peers, AdminWait/6, peercall.RemoveStateRequest{Key: k, QueueID: gone.ID}, nil)
+		_, err := peercall.AwaitLeaderOnce(ctx, s.peers, peercall.RemoveState, AdminWait/6, peercall.RemoveStateRequest{Key: k, QueueID: gone.ID}, nil)
 		return err
 	})
 }

@@ -112,7 +112,7 @@ func (s *Service) writeMarker(ctx context.Context, m coordinators.Marker) error 
 			}
 			asked.Add(1)
 			req := peercall.EndTransactionRequest{Key: peercall.Key(k), Producer: e.Producer, Epoch: e.Epoch, Commit: e.Commit, Raised: e.Raised}
-			peercall.EndTransaction.Ask(ctx, s.peers, req, func(peercall.Watermark, error) { asked.Done() }) // after an error it is found again
+			peercall.AskLeader(ctx, s.peers, peercall.EndTransaction, req, func(peercall.Watermark, error) { asked.Done() }) // after an error it is found again
 		}
 		asked.Wait()
 		if gone == len(keys) {

@@ -191,7 +191,7 @@ func (l *loader) ask(keys []share.Key) {
 		l.mu.Lock()
 		r := l.mu.asked[k]
 		l.mu.Unlock()
-		peercall.Load.Ask(ctx, l.srv.peers, peercall.Key(k), func(_ peercall.Done, err error) {
+		peercall.AskLeader(ctx, l.srv.peers, peercall.Load, peercall.Key(k), func(_ peercall.Done, err error) {
 			if err == nil && r != nil {
 				l.mu.Lock()
 				defer l.mu.Unlock()

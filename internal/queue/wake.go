@@ -46,7 +46,7 @@ func (s *Service) wakeLeaders(of *shard.Shard[*sharestate.Machine]) {
 	time.AfterFunc(WakeInterval, cancel) // then the next round begins
 	for _, k := range keys {
 		if s.node.Image().TopicByID(k.Topic) != nil {
-			peercall.Wake.Ask(ctx, s.peers, peercall.Key(k), func(peercall.Watermark, error) {})
+			peercall.AskLeader(ctx, s.peers, peercall.Wake, peercall.Key(k), func(peercall.Watermark, error) {})
 		}
 	}
 }

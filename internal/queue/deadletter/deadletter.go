@@ -92,7 +92,7 @@ func (w *Writer) takes(t *cluster.Topic) bool {
 
 // NewProducer returns a producer that has written nothing yet.
 func (w *Writer) NewProducer(ctx context.Context, p sharehub.Place) (share.Producer, error) {
-	end, err := peercall.HighWatermark.Await(ctx, w.peers, peercall.Key{Topic: p.Topic, Partition: p.Partition})
+	end, err := peercall.AwaitLeader(ctx, w.peers, peercall.HighWatermark, peercall.Key{Topic: p.Topic, Partition: p.Partition})
 	if err != nil {
 		return share.Producer{}, err
 	}

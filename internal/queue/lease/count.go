@@ -40,7 +40,7 @@ var errUnread = errors.New("the broker is still reading them")
 func (l *Leases) countPartition(ctx context.Context, key peercall.Key) (queuewire.Counts, error) {
 	end := time.Now().Add(callWithin)
 	for failures := 0; ; failures++ {
-		answer, err := peercall.Count.AwaitOnce(ctx, l.Peers, attemptWithin, key, nil)
+		answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Count, attemptWithin, key, nil)
 		var v queuewire.View
 		if err == nil {
 			answer.Result, err = peercall.Decode(answer.Result)

@@ -175,7 +175,7 @@ func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement
 	req := peercall.HoldRequest{
 		Key: h.queue.key(number), Lease: h.lease, MaxJobs: int64(d.Most), LockMillis: HoldFor.Milliseconds(), Round: holdBody(settlements, d),
 	}
-	answer, err := peercall.Hold.AwaitOnce(ctx, l.Peers, holdAttemptWithin, req, nil)
+	answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Hold, holdAttemptWithin, req, nil)
 	if err == nil {
 		answer.Result, err = peercall.Decode(answer.Result)
 	}

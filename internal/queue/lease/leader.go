@@ -59,7 +59,7 @@ func (l *Leases) answerCount(k peercall.Key, r node.Replica, done func(peercall.
 }
 
 // withPartition opens a share partition on another goroutine, and calls either use or fail. An error
-// after which something may have changed must be part of the answer (peercall.LeaderCall.AskOnce).
+// after which something may have changed must be part of the answer (peercall.AskLeaderOnce).
 func (l *Leases) withPartition(k peercall.Key, r node.Replica, fail peercall.Reply, use func(context.Context, *sharehub.Partition)) {
 	if l.Host.UntilStop().Err() != nil {
 		fail(nil, errors.New("the node is stopping"))

@@ -55,11 +55,11 @@ type Leases struct {
 func New(cfg Config) *Leases {
 	l := &Leases{Config: cfg, reading: budget.New(readingBytes)}
 	l.mu.lines = map[queueKey]*line{}
-	peercall.Take.Handle(cfg.Peers, l.answerTake)
-	peercall.Watch.Handle(cfg.Peers, l.answerWatch)
-	peercall.Settle.Handle(cfg.Peers, l.answerSettle)
-	peercall.Count.Handle(cfg.Peers, l.answerCount)
-	peercall.Hold.Handle(cfg.Peers, l.answerHold)
+	peercall.HandleAsLeader(cfg.Peers, peercall.Take, l.answerTake)
+	peercall.HandleAsLeader(cfg.Peers, peercall.Watch, l.answerWatch)
+	peercall.HandleAsLeader(cfg.Peers, peercall.Settle, l.answerSettle)
+	peercall.HandleAsLeader(cfg.Peers, peercall.Count, l.answerCount)
+	peercall.HandleAsLeader(cfg.Peers, peercall.Hold, l.answerHold)
 	return l
 }
 

@@ -132,7 +132,7 @@ func (l *Leases) ask(n *line, w *watch) {
 		return
 	}
 	key := peercall.Key{Group: n.key.group, Topic: n.key.topic, Partition: w.partition}
-	peercall.Watch.AskOnce(l.Peers, peercall.WatchRequest{Key: key, WaitMillis: watchFor.Milliseconds()}, func(a peercall.ReadyAnswer, err error) {
+	peercall.AskLeaderOnce(l.Peers, peercall.Watch, peercall.WatchRequest{Key: key, WaitMillis: watchFor.Milliseconds()}, func(a peercall.ReadyAnswer, err error) {
 		if err == nil {
 			_, err = peercall.Decode(a.Result)
 		}

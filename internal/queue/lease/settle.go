@@ -261,7 +261,7 @@ func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
 
 // settleAtLeader makes one attempt of a request, and returns the result of settleHere at the leader.
 func (l *Leases) settleAtLeader(ctx context.Context, req peercall.SettleRequest) (standings []byte, err error) {
-	answer, err := peercall.Settle.AwaitOnce(ctx, l.Peers, attemptWithin, req, nil)
+	answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Settle, attemptWithin, req, nil)
 	if err != nil {
 		return nil, err
 	}

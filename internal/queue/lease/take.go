@@ -218,7 +218,7 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 	if t.Insist {
 		awaiting = context.WithoutCancel(ctx)
 	}
-	answer, err := peercall.Take.AwaitOnce(awaiting, t.Peers, attemptWithin, req, giveBack)
+	answer, err := peercall.AwaitLeaderOnce(awaiting, t.Peers, peercall.Take, attemptWithin, req, giveBack)
 	if t.Insist && errors.Is(err, peercall.ErrNoAnswer) { // the answer may never come
 		t.returnLater(key, lease)
 	}
@@ -297,7 +297,7 @@ func (t *taking) addReceipts(jobs []Job, partition int32, lease int64) {
 func (l *Leases) returnLease(key peercall.Key, lease int64) (over <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(l.Host.UntilStop(), callWithin)
 	req := peercall.SettleRequest{Key: key, Lease: lease, Jobs: settleBody(nil, "")}
-	peercall.Settle.Ask(ctx, l.Peers, req, func(peercall.ResultAnswer, error) { cancel() })
+	peercall.AskLeader(ctx, l.Peers, peercall.Settle, req, func(peercall.ResultAnswer, error) { cancel() })
 	return ctx.Done()
 }
 

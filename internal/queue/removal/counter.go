@@ -189,7 +189,7 @@ func (c Counter) ask(ctx, early context.Context, k peercall.Key, q question) (f 
 	}
 	text, _ := json.Marshal(q) // this type cannot fail
 	until, _ := early.Deadline()
-	a, err := peercall.WouldRemove.Await(ctx, c.Peers, peercall.RemovalRequest{Key: k, ReadMillis: time.Until(until).Milliseconds(), Change: string(text)})
+	a, err := peercall.AwaitLeader(ctx, c.Peers, peercall.WouldRemove, peercall.RemovalRequest{Key: k, ReadMillis: time.Until(until).Milliseconds(), Change: string(text)})
 	if err == nil {
 		err = json.Unmarshal(a.Result, &f)
 	}

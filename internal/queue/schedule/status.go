@@ -30,7 +30,7 @@ type lastJob struct {
 
 func (s *Scheduler) ask(ctx context.Context, def *Stored, runMillis int64) (st status, _ error) {
 	key := peercall.Key{Group: def.Name, Topic: def.TopicID, Partition: def.Partition}
-	a, err := peercall.Schedule.Await(ctx, s.cfg.Peers, peercall.ScheduleRequest{Key: key, RunMillis: runMillis})
+	a, err := peercall.AwaitLeader(ctx, s.cfg.Peers, peercall.Schedule, peercall.ScheduleRequest{Key: key, RunMillis: runMillis})
 	if err == nil {
 		a.Result, err = peercall.Decode(a.Result)
 	}

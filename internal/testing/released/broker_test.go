@@ -101,6 +101,7 @@ var (
 	_ func(*broker.LocalNode, context.Context) error                                                                            = (*broker.LocalNode).CatchUp
 	_ func(*broker.LocalNode) <-chan struct{}                                                                                   = (*broker.LocalNode).Changed
 	_ func(*broker.LocalNode) int64                                                                                             = (*broker.LocalNode).CleanerMemory
+	_                                                                                                                           = (*broker.LocalNode).Clock
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Close
 	_ func(*broker.LocalNode) string                                                                                            = (*broker.LocalNode).ClusterID
 	_ func(*broker.LocalNode, [16]byte, int32) bool                                                                             = (*broker.LocalNode).Compacting
@@ -111,6 +112,8 @@ var (
 	_ func(*broker.LocalNode, [16]byte, int32)                                                                                  = (*broker.LocalNode).Doubt
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).Elect
 	_ func(*broker.LocalNode, [16]byte, int32) int64                                                                            = (*broker.LocalNode).Fetched
+	_ func(*broker.LocalNode, context.Context, uint16, bool) error                                                              = (*broker.LocalNode).Finalize
+	_                                                                                                                           = (*broker.LocalNode).Findings
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).Force
 	_ func(*broker.LocalNode, context.Context, [16]byte, int32) error                                                           = (*broker.LocalNode).ForceEmpty
 	_ func(*broker.LocalNode) error                                                                                             = (*broker.LocalNode).Full
@@ -193,7 +196,9 @@ var (
 	_ *uint16                                                                                                                   = &new(broker.NodeOptions).MaxFeatureLevel
 	_ *func(dir string) (total int64, free int64, err error)                                                                    = &new(broker.NodeOptions).Space
 	_ *func() time.Time                                                                                                         = &new(broker.NodeOptions).Now
+	_                                                                                                                           = &new(broker.NodeOptions).Clock
 	_ *func(what string)                                                                                                        = &new(broker.NodeOptions).Waits
+	_ *func() (resume func(context.Context) error)                                                                              = &new(broker.NodeOptions).PauseClients
 	_ *int                                                                                                                      = &new(broker.NodeOptions).SyncWholeFrom
 	_ **slog.Logger                                                                                                             = &new(broker.NodeOptions).Logger
 	_ *prometheus.Registerer                                                                                                    = &new(broker.NodeOptions).Registerer
@@ -261,6 +266,7 @@ var (
 	_                                                    = (*broker.Server).ForWeb
 	_                                                    = (*broker.Server).Gate
 	_                                                    = (*broker.Server).HoldClients
+	_                                                    = (*broker.Server).Listeners
 	_ func(*broker.Server) int64                         = (*broker.Server).QueueMemory
 	_ func(*broker.Server) <-chan struct{}               = (*broker.Server).QueueMemoryChanged
 	_                                                    = (*broker.Server).Queues

@@ -18,6 +18,7 @@ var (
 	_ func(*fanfoldtest.Broker, time.Duration)                                = (*fanfoldtest.Broker).Advance
 	_ func(*fanfoldtest.Broker, string, string)                               = (*fanfoldtest.Broker).AwaitDone
 	_ func(*fanfoldtest.Broker, string, string)                               = (*fanfoldtest.Broker).AwaitIdle
+	_ func(*fanfoldtest.Broker, string, string)                               = (*fanfoldtest.Broker).AwaitSuccess
 	_ func(*fanfoldtest.Broker) *client.Client                                = (*fanfoldtest.Broker).Client
 	_ func(*fanfoldtest.Broker, string, int) []fanfoldtest.DeadLetter         = (*fanfoldtest.Broker).DeadLetters
 	_ func(*fanfoldtest.Broker, string, string, int) []fanfoldtest.DeadLetter = (*fanfoldtest.Broker).GroupDeadLetters

@@ -232,6 +232,7 @@ var (
 	_ **log.SyncScheduler                                                                           = &new(replication.NodeConfig).Syncer
 	_ **log.DiskReserve                                                                             = &new(replication.NodeConfig).Reserve
 	_ *func() time.Time                                                                             = &new(replication.NodeConfig).Now
+	_                                                                                               = &new(replication.NodeConfig).Clock
 	_ *int64                                                                                        = &new(replication.NodeConfig).CatchupBytesPerSecond
 	_ *func(replication.GroupID)                                                                    = &new(replication.NodeConfig).Changed
 	_ *func(replication.GroupID)                                                                    = &new(replication.NodeConfig).Doubted

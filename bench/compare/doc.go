@@ -36,7 +36,7 @@
 // also removes the older results of its workloads from bench/results, and copies each new result there
 // as soon as it has it.
 //
-// Fanfold and the floor are built from the source tree, and the last release from Git's history.
+// Fanfold and the floor are built from the source tree, and an earlier release from Git's history.
 // The jars of Apache Kafka and ElasticMQ come from Maven Central,
 // the JetStream server from its Go module, and RabbitMQ from conda-forge (by micromamba). All are
 // kept in the user's cache. What cannot be fetched or run is left out, and the results say so.

@@ -8,22 +8,27 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-
-	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
-// lastRelease is the last release of Fanfold. It is built once from Git's history, and then cached.
-type lastRelease struct{ goProgram }
+// The release that today's Fanfold is compared with. The published results in bench/results carry its version in a
+// system's name, so change it only together with new measurements.
+const (
+	earlierVersion = "0.5"
+	earlierCommit  = "3e4865a70537"
+)
 
-func newLastRelease(tree, cache string) *lastRelease {
-	return &lastRelease{goProgram{
-		id: fanfoldRelease, text: "Fanfold " + proctest.LastReleaseVersion, tree: tree, path: "./cmd/fanfold",
-		binary: filepath.Join(cache, "fanfold-"+proctest.LastRelease, "fanfold"), args: fanfoldArgs,
+// earlierRelease is that release of Fanfold. It is built once from Git's history, and then cached.
+type earlierRelease struct{ goProgram }
+
+func newEarlierRelease(tree, cache string) *earlierRelease {
+	return &earlierRelease{goProgram{
+		id: fanfoldRelease, text: "Fanfold " + earlierVersion, tree: tree, path: "./cmd/fanfold",
+		binary: filepath.Join(cache, "fanfold-"+earlierCommit, "fanfold"), args: fanfoldArgs,
 	}}
 }
 
-func (r *lastRelease) install(ctx context.Context) (string, error) {
-	const version = proctest.LastReleaseVersion + " (" + proctest.LastRelease + ")"
+func (r *earlierRelease) install(ctx context.Context) (string, error) {
+	const version = earlierVersion + " (" + earlierCommit + ")"
 	if _, err := os.Stat(r.binary); err == nil {
 		return version, nil
 	}
@@ -34,7 +39,7 @@ func (r *lastRelease) install(ctx context.Context) (string, error) {
 	defer os.RemoveAll(source)
 	for _, cmd := range []*exec.Cmd{
 		exec.CommandContext(ctx, "git", "clone", "--shared", "--no-checkout", r.tree, source),
-		exec.CommandContext(ctx, "git", "-C", source, "checkout", proctest.LastRelease),
+		exec.CommandContext(ctx, "git", "-C", source, "checkout", earlierCommit),
 		r.build(ctx, source),
 	} {
 		if err := quietly(cmd); err != nil {

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // Names of the systems.
@@ -20,7 +18,7 @@ const (
 	fanfold         = "fanfold"
 	fanfoldUnsynced = "fanfold-unsynced"
 	fanfoldBefore   = "fanfold-before"
-	fanfoldRelease  = "fanfold-" + proctest.LastReleaseVersion
+	fanfoldRelease  = "fanfold-" + earlierVersion
 	kafka           = "kafka"
 	kafkaSynced     = "kafka-synced"
 	jetstream       = "jetstream"
@@ -41,7 +39,7 @@ func allSystems(tree, before, work string) []system {
 			args: func(at *place) []string { return append(fanfoldArgs(at), "--set", neverSynced) }},
 		&goProgram{id: fanfoldBefore, text: "Fanfold before", tree: before, path: "./cmd/fanfold", binary: filepath.Join(work, "fanfold-before"),
 			args: fanfoldArgs},
-		newLastRelease(tree, cache),
+		newEarlierRelease(tree, cache),
 		&goProgram{id: floor, text: "the floor", tree: tree, path: "./bench/floor", binary: filepath.Join(work, "floor"),
 			args: floorArgs},
 		&elasticServer{cache: cache},

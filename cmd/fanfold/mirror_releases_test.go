@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strings"
 	"sync"
@@ -16,11 +17,11 @@ import (
 
 // A cluster that cannot copy states still gives or gets the start offsets of its queues.
 func TestMirrorOfAQueueBelowTheFeatureLevel(t *testing.T) {
-	longtest.FromCI(t, "it builds the last release")
+	longtest.FromCI(t, "it builds an old release")
 	for _, older := range []string{"source", "target", "held source", "held target"} {
 		t.Run(older, func(t *testing.T) {
 			t.Parallel()
-			source := newServerOf(t, proctest.LastRelease)
+			source := newServerOf(t, proctest.MirrorsRelease)
 			source.start()
 			if strings.HasPrefix(older, "held") {
 				source.stop()
@@ -33,27 +34,50 @@ func TestMirrorOfAQueueBelowTheFeatureLevel(t *testing.T) {
 			if strings.HasSuffix(older, "target") {
 				source, target = target, source
 			}
-			succeed(t, "", "queue", "create", "mail", "--partitions", "1", "--brokers", source.address)
-			succeed(t, "finished\nopen\nfinished too\n", "produce", "mail", "-q", "--brokers", source.address)
-			for _, job := range []string{"mail:0:0", "mail:0:2"} {
-				succeed(t, "", "job", "cancel", job, "--brokers", source.address)
-			}
-
-			ctx, stop := context.WithCancel(t.Context())
-			var running sync.WaitGroup
-			defer running.Wait()
-			defer stop()
-			running.Go(func() {
-				runFor(t, ctx, []string{"mirror", "run", "--from", source.address, "--brokers", target.address}, strings.NewReader(""), io.Discard, io.Discard)
-			})
-			await(t, "both topics are in sync", func() bool {
-				return strings.Count(fanfold(t, "", "mirror", "status", "--brokers", target.address).stdout, "in sync") == 2
-			})
-			promoted := decode[[]mirror.Promoted](t, succeed(t, "", "mirror", "promote", "*", "--quiet-for", "1s", "-o", "json", "--brokers", target.address))
-			if q := promoted[1].Queues[0]; q.Jobs != 2 || *q.Again != 1 {
-				t.Errorf("the queue has %d jobs, of which %d run again", q.Jobs, *q.Again)
-			}
-			want(t, succeed(t, "", "queue", "describe", "mail", "-o", "json", "--brokers", target.address), `"ready": 2`)
+			checkMirroredQueue(t, source, target, 1)
 		})
 	}
+}
+
+// The last release gives and gets the states of jobs, so no finished job runs again.
+func TestMirrorOfAQueueWithTheLastRelease(t *testing.T) {
+	longtest.FromCI(t, "it builds the last release")
+	for _, older := range []string{"source", "target"} {
+		t.Run(older, func(t *testing.T) {
+			t.Parallel()
+			source, target := newServerOf(t, proctest.LastRelease), newServer(t)
+			source.start()
+			target.start()
+			if older == "target" {
+				source, target = target, source
+			}
+			checkMirroredQueue(t, source, target, 0)
+		})
+	}
+}
+
+// checkMirroredQueue mirrors and promotes a queue with an open job between two finished ones. repeated is how many
+// finished jobs must run again at the target.
+func checkMirroredQueue(t *testing.T, source, target *server, repeated int64) {
+	succeed(t, "", "queue", "create", "mail", "--partitions", "1", "--brokers", source.address)
+	succeed(t, "finished\nopen\nfinished too\n", "produce", "mail", "-q", "--brokers", source.address)
+	for _, job := range []string{"mail:0:0", "mail:0:2"} {
+		succeed(t, "", "job", "cancel", job, "--brokers", source.address)
+	}
+
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() {
+		runFor(t, ctx, []string{"mirror", "run", "--from", source.address, "--brokers", target.address}, strings.NewReader(""), io.Discard, io.Discard)
+	})
+	await(t, "both topics are in sync", func() bool {
+		return strings.Count(fanfold(t, "", "mirror", "status", "--brokers", target.address).stdout, "in sync") == 2
+	})
+	promoted := decode[[]mirror.Promoted](t, succeed(t, "", "mirror", "promote", "*", "--quiet-for", "1s", "-o", "json", "--brokers", target.address))
+	if q := promoted[1].Queues[0]; q.Jobs != 1+repeated || *q.Again != repeated {
+		t.Errorf("the queue has %d jobs, of which %d run again", q.Jobs, *q.Again)
+	}
+	want(t, succeed(t, "", "queue", "describe", "mail", "-o", "json", "--brokers", target.address), fmt.Sprintf(`"ready": %d`, 1+repeated))
 }

@@ -23,7 +23,7 @@ const mustUpgrade = "this broker is older than Fanfold 0.5 and must be upgraded"
 func newServerOf(t *testing.T, commit string) *server {
 	t.Helper()
 	s := newServer(t)
-	s.via = []string{"sh", "-c", `shift; exec "$0" "$@"`, proctest.ReleaseBinary(t, commit)} // without this program's name
+	s.via = viaRelease(t, commit)
 	return s
 }
 
@@ -165,6 +165,12 @@ func TestLongGroupName(t *testing.T) {
 	t.Run("the last release", func(t *testing.T) {
 		longtest.FromCI(t, "it builds the last release")
 		s := newServerOf(t, proctest.LastRelease)
+		s.start()
+		checkLongGroupName(t, s.address)
+	})
+	t.Run("0.5", func(t *testing.T) {
+		longtest.FromCI(t, "it builds an old release")
+		s := newServerOf(t, proctest.MirrorsRelease)
 		s.start()
 		checkLongGroupName(t, s.address)
 	})

@@ -72,10 +72,23 @@ func outboxSecondCluster(s *outboxStage) {
 // During a deploy, relays of the last release and of this one take over from each other.
 func outboxBesideLastRelease(s *outboxStage) {
 	longtest.FromCI(s.T, "it builds the last release")
+	s.alternateWith(proctest.LastRelease, func() { want(s.T, s.rebind(), "already bound") })
+}
+
+// A relay of 0.5 does not know the binding, and erases it while it is active.
+func outboxBesideUnboundRelease(s *outboxStage) {
+	longtest.FromCI(s.T, "it builds an old release")
+	s.alternateWith(proctest.MirrorsRelease, func() {
+		want(s.T, s.outbox(exitFailed, "rebind", "--brokers", s.brokers.addresses[0]), "would erase the binding")
+	})
+}
+
+// alternateWith has a relay of a release take over from today's, and hand back. check runs while it is active.
+func (s *outboxStage) alternateWith(release string, check func()) {
 	s.fanfold("topic create @ --partitions 1")
 	s.useLeastGrants()
 	old := *s
-	old.via = []string{"sh", "-c", `shift; exec "$0" "$@"`, proctest.ReleaseBinary(s.T, proctest.LastRelease)}
+	old.via = []string{"sh", "-c", `shift; exec "$0" "$@"`, proctest.ReleaseBinary(s.T, release)}
 	active := s.relay()
 	s.awaitPage(active, "/readyz", "200 active")
 	for i, stage := range []*outboxStage{&old, s} {
@@ -88,7 +101,7 @@ func outboxBesideLastRelease(s *outboxStage) {
 		s.awaitEmpty()
 		s.awaitStatus(exitOK)
 		if stage == &old {
-			want(s.T, s.outbox(exitFailed, "rebind", "--brokers", s.brokers.addresses[0]), "would erase the binding")
+			check()
 		}
 	}
 	s.wantValues("@", "0 1")

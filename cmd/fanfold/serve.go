@@ -248,8 +248,8 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 		fmt.Fprintf(out, "\n%s %s.\nIf this is no drill: %s cluster resume%s\n", a.outStyle.alert("On hold:"), hold, self, r.howToConnect())
 	}
 	if image := r.Node.Image(); featurelevel.IsHeld(image) {
-		fmt.Fprintf(out, "\n%s the feature level is held at %d, so you can still go back to Fanfold %s.\nTo finish, upgrade all nodes and run: %s cluster finalize%s\n",
-			a.outStyle.alert("Upgrade not finalized:"), image.FeatureLevel(), featurelevel.PreviousRelease, self, r.howToConnect())
+		fmt.Fprintf(out, "\n%s the feature level is held at %d, so you can still go back to %s.\nTo finish, upgrade all nodes and run: %s cluster finalize%s\n",
+			a.outStyle.alert("Upgrade not finalized:"), image.FeatureLevel(), featurelevel.ReleaseOf(image.FeatureLevel()), self, r.howToConnect())
 	}
 	brokers := r.howToConnect()
 	fmt.Fprintf(out, "\nIn another terminal:\n\n")

@@ -27,7 +27,10 @@ import (
 type upgrade struct {
 	release string // its commit
 	level   int    // its feature level
-	held    bool   // the operator first tries the upgrade with a hold and goes back, and finalizes in the end
+
+	// hold, if set, runs before the upgrade. It must leave the nodes on the last release, with the level held.
+	// The operator then finalizes in the end.
+	hold func(l *level10Load, awaitProgress func(when string))
 }
 
 // upgradeWithQueues upgrades a cluster from a release. The last release is
@@ -45,6 +48,7 @@ type upgrade struct {
 func upgradeWithQueues(t *testing.T, u upgrade) {
 	takeTurn(t)
 	release, level := u.release, u.level
+	held := u.hold != nil
 	seed := longtest.Seed(t)
 	f := newFleet(t, 3, "--set", "share.coordinator.state.topic.num.partitions=3", "--set", "transaction.state.log.num.partitions=3",
 		"--set", "group.share.session.timeout.ms=10000", "--set", "group.share.heartbeat.interval.ms=1000")
@@ -100,10 +104,10 @@ func upgradeWithQueues(t *testing.T, u upgrade) {
 	if level10 != nil {
 		level10.backUp(resting.released)
 	}
-	if u.held {
-		level10.tryAndGoBack(awaitProgress)
+	if held {
+		u.hold(level10, awaitProgress)
 	}
-	if release == proctest.LastRelease {
+	if held || release == proctest.LastRelease {
 		f.roll(l, func(s *server) { s.via = nil }, func(s *server) {
 			awaitProgress("after a node's upgrade")
 			resting.upgraded(1 + slices.Index(f.nodes, s))
@@ -112,15 +116,15 @@ func upgradeWithQueues(t *testing.T, u upgrade) {
 		f.upgradeByFullRestart(l)
 		awaitProgress("after the full restart")
 	}
-	if u.held {
-		level10.finalize()
+	if held {
+		level10.finalize(level)
 	}
 	f.awaitFeatureLevel(metrics, node.FeatureLevel)
 	if resting != nil {
 		resting.checkEntries()
 		resting.checkConsumer()
 	}
-	if !u.held { // a held upgrade has restarted each node three times already
+	if !held { // a held upgrade has restarted each node at least three times already
 		f.roll(l, func(*server) {}, func(*server) { awaitProgress("after a node's restart") })
 	}
 

@@ -42,6 +42,10 @@ func TestRollingUpgrade(t *testing.T) {
 // all nodes stop, and then all start with today's program. Clients keep running throughout.
 func TestUpgradeByFullRestart(t *testing.T) {
 	t.Parallel()
+	t.Run("0.5", func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeWithQueues(t, upgrade{release: proctest.MirrorsRelease, level: proctest.MirrorsReleaseLevel})
+	})
 	t.Run("0.4", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")
 		upgradeWithQueues(t, upgrade{release: tieringRelease, level: tieringReleaseLevel})
@@ -182,11 +186,16 @@ func (f *fleet) checkLogins(logins []string) {
 // start after its via is set to nil.
 func (f *fleet) startRelease(commit string) {
 	f.t.Helper()
-	released := proctest.ReleaseBinary(f.t, commit)
 	for _, s := range f.nodes {
-		s.via = []string{"sh", "-c", `shift; exec "$0" "$@"`, released} // without this program's name
+		s.via = viaRelease(f.t, commit)
 	}
 	f.start()
+}
+
+// viaRelease returns the value of server.via with which a node runs the program of a release.
+func viaRelease(t *testing.T, commit string) []string {
+	t.Helper()
+	return []string{"sh", "-c", `shift; exec "$0" "$@"`, proctest.ReleaseBinary(t, commit)} // without this program's name
 }
 
 // servesQueue has a share group accept records.

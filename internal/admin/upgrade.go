@@ -57,7 +57,7 @@ func (s *Status) judgeUpgrade(v *Cluster) {
 			"%s an older release, so the feature level is still %d", nodesRun(older), levels.Level)
 	case levels.FinalizationPending():
 		s.note("once you no longer want to go back, run: fanfold cluster finalize",
-			"the upgrade is not finalized: the feature level is held at %d, so the nodes can still go back to Fanfold %s", levels.Level, featurelevel.PreviousRelease)
+			"the upgrade is not finalized: the feature level is held at %d, so the nodes can still go back to %s", levels.Level, featurelevel.ReleaseOf(levels.Level))
 	case levels.Available > levels.Level:
 		s.note("", "the feature level rises from %d to %d as soon as all nodes are up", levels.Level, levels.Available)
 	}

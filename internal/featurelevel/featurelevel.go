@@ -18,8 +18,17 @@ import (
 // because Kafka's tools expect to know every listed feature.
 const Feature = "fanfold.feature.level"
 
-// PreviousRelease is the version to which a cluster can go back while its level is held.
-const PreviousRelease = "0.5"
+// ReleaseOf names the oldest release to which a cluster can go back while it is held at a level. That is not always
+// the previous release, because a hold lasts through further upgrades.
+func ReleaseOf(level uint16) string {
+	switch level {
+	case 12:
+		return "Fanfold 0.5"
+	case 13:
+		return "Fanfold 0.6"
+	}
+	return "the release with that level" // the cluster is newer than this program
+}
 
 // standInPrefix begins the version in a registration that was made for a node that is gone.
 const standInPrefix = "gone, was "
@@ -78,7 +87,10 @@ func Hold(level uint16) cluster.DefinitionChange {
 }
 
 // FinalizationPending reports whether all nodes are upgraded, and the level only waits for the operator.
-func (s *State) FinalizationPending() bool { return s.Held && s.Available > s.Level }
+// It is false in the middle of a further upgrade of a held cluster, although all nodes support a higher level then.
+func (s *State) FinalizationPending() bool {
+	return s.Held && s.Available > s.Level && s.Available == s.Highest()
+}
 
 // Highest returns the highest level that any node supports.
 func (s *State) Highest() uint16 {

@@ -298,6 +298,39 @@ func TestHoldOnAnyNodeLastsUntilFinalized(t *testing.T) {
 	}
 }
 
+// A cluster whose upgrade to the previous release was never finalized keeps its hold through the next upgrade.
+func TestHoldLastsThroughAFurtherUpgrade(t *testing.T) {
+	const previousLevel = FeatureLevel - 1
+	inVirtualTime(t, func(t *testing.T) {
+		r := newUpgradeRig(t, ServingFeatureLevel)
+		wantHold := func(pending bool) {
+			t.Helper()
+			r.wantLevel(ServingFeatureLevel)
+			if state := featurelevel.Of(r.node(1).Image()); !state.Held || state.FinalizationPending() != pending {
+				t.Fatalf("the state is %+v; want a hold whose pending finalization is %v", state, pending)
+			}
+		}
+		r.restart(1, previousLevel, "upgrade.hold=true")
+		r.restart(2, previousLevel)
+		r.restart(3, previousLevel)
+		wantHold(true)
+
+		r.restart(1, 0) // without the setting
+		r.restart(2, 0)
+		wantHold(false)
+		r.restart(3, 0)
+		wantHold(true)
+
+		r.restart(3, previousLevel) // the way back is open
+		wantHold(false)
+		r.restart(3, 0)
+		wantHold(true)
+
+		must(t, r.node(2).Finalize(t.Context(), FeatureLevel, false))
+		r.wantLevel(FeatureLevel)
+	})
+}
+
 // The last node registers, and crashes before it has recorded its hold.
 func TestHoldSurvivesACrashAfterRegistration(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {

@@ -38,7 +38,7 @@ func (n *Node) awaitServingLevel(ctx context.Context) error {
 		return nil
 	}
 	if staticSetting[bool](n, holdSetting) {
-		n.opts.Logger.Warn("upgrade.hold cannot keep this cluster's release as a way back: the data is migrated to that of Fanfold " + featurelevel.PreviousRelease)
+		n.opts.Logger.Warn("upgrade.hold cannot keep this cluster's release as a way back: the data is migrated to that of " + featurelevel.ReleaseOf(ServingFeatureLevel))
 	}
 	if reason := n.leaveOldLevel(ctx); reason != "" {
 		if err := n.awaitOtherNodes(ctx, reason); err != nil {

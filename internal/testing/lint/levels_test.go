@@ -21,8 +21,8 @@ var levelReaders = []string{
 	"internal/mirror/mirrorplan/plan.go", // the ancestry of a mirror's source is new in 0.6
 }
 
-// A node serves only at the feature level of the last release or above. So other code needs a check only for a feature
-// that is newer than that release, and the check is deleted one release later.
+// A node serves only at node.ServingFeatureLevel or above. So other code needs a check only for a feature of a higher
+// level, and the check is deleted when that constant reaches the feature's level.
 func TestFewFilesReadTheFeatureLevel(t *testing.T) {
 	readsLevel := regexp.MustCompile(`\.(Raisable)?FeatureLevel\(\)`)
 	root := os.DirFS(repository)
@@ -39,7 +39,7 @@ func TestFewFilesReadTheFeatureLevel(t *testing.T) {
 		}
 		source, err := fs.ReadFile(root, name)
 		if readsLevel.Match(source) {
-			t.Errorf("%s reads the feature level; if it guards a feature that the last release lacks, add it to levelReaders", name)
+			t.Errorf("%s reads the feature level; if it guards a feature above node.ServingFeatureLevel, add it to levelReaders", name)
 		}
 		return err
 	})

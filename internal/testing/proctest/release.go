@@ -13,14 +13,18 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release. Its programs and its data must work with today's code.
-const LastRelease = "3e4865a70537"
-
-// LastReleaseVersion is the version number of LastRelease.
-const LastReleaseVersion = "0.5"
+// LastRelease is the commit of the newest release, 0.6. Its programs and its data must work with today's code.
+const LastRelease = "6f1b94f2e3d9"
 
 // LastReleaseLevel is the feature level of a cluster that runs LastRelease.
-const LastReleaseLevel = 12
+const LastReleaseLevel = 13
+
+// MirrorsRelease is the commit of release 0.5, the first with mirrors and the outbox. It is the oldest release whose
+// brokers today's command line and libraries accept.
+const MirrorsRelease = "3e4865a70537"
+
+// MirrorsReleaseLevel is the feature level of a cluster that runs MirrorsRelease.
+const MirrorsReleaseLevel = 12
 
 // GatewaysRelease is the commit of release 0.3, the first with the HTTP, SQS, SNS and AMQP gateways.
 const GatewaysRelease = "f88bf17b8561"

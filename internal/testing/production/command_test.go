@@ -76,7 +76,7 @@ var commandRows = []row{
 	{"produce", toPublish, queue, steps{
 		command("produce @"), ready("@", 1), command("produce @ --delay 1h --priority 1 --ttl 2h --id one"), queueHas(`"delayed":1`),
 	}},
-	{"produce (duplicate) (unreleased)", toPublish, command("queue create @ -p 1 --dedup-window 5m"), steps{
+	{"produce (duplicate) (since 0.6)", toPublish, command("queue create @ -p 1 --dedup-window 5m"), steps{
 		command("produce @ --id one -o json", `"job": "@:0:0"`, "!duplicate"),
 		command("produce @ --id one -o json", `"job": "@:0:0"`, `"duplicate": true`),
 	}},
@@ -112,7 +112,7 @@ var commandRows = []row{
 		command("queue create @ --max-length 0 --overflow drop-oldest", "removes 1 job"), dead(1),
 		command("queue rewind @ --to beginning --dry-run", "would remove 1 job"),
 	}},
-	{"cluster finalize (unreleased)", "alter cluster", nil, steps{command("cluster finalize", "nothing to finalize")}},
+	{"cluster finalize (since 0.6)", "alter cluster", nil, steps{command("cluster finalize", "nothing to finalize")}},
 	{"cluster resume (dry run) (newer)", "alter cluster", nil, steps{command("cluster resume --dry-run", "holds nothing back")}},
 	{"queue resume (push) (newer)", toPause, all(topicWithJob, endpoint, command("queue create @ --no-dead-letters --push {endpoint} --push-grace 2h")), steps{
 		command("queue resume @", "posted now"),
@@ -124,7 +124,7 @@ var commandRows = []row{
 	{"queue purge (dead letters)", toRedrive, deadJob, steps{command("queue purge @ --dead-letters --yes"), dead(0)}},
 	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
 	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
-	{"job show (history) (unreleased)", toPeek, deadJob, steps{command("job show @:0:0 --full", `rejected +yes +bad-address`)}},
+	{"job show (history) (since 0.6)", toPeek, deadJob, steps{command("job show @:0:0 --full", `rejected +yes +bad-address`)}},
 	{"job show, job find (newer)", toPeek, all(deadJob, addJob), steps{
 		command("job show @:0:0", "dead", "bad-address", job, "!note"), command("job find @ "+job, `@:0:0 +dead`, `@:0:1 +ready`),
 	}},

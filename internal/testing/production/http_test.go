@@ -111,7 +111,7 @@ var httpRows = []row{
 		take, api("POST /v1/queues/@/extend", `{"receipts":["{receipt}"],"visibility":"0s"}`), ready("@", 1),
 		take, api("POST /v1/queues/@/nack", `{"receipts":["{receipt}"],"delay":"1h"}`), queueHas(`"delayed":1`),
 	}},
-	{"POST /v1/queues/{name}/abandon (unreleased)", toWork, queueWithJob, steps{
+	{"POST /v1/queues/{name}/abandon (since 0.6)", toWork, queueWithJob, steps{
 		takeWithID, api("POST /v1/queues/@/abandon", `{"take":"lost"}`), ready("@", 1),
 	}},
 	{"POST /v1/queues/{name}/snooze (newer)", toWork, queueWithJob, steps{

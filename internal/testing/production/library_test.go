@@ -30,7 +30,7 @@ var libraryRows = []row{
 		library("AckWith"), ready("@", 0), addJob, library("AckAllWith"), ready("@", 0), stored("@-results", job+".*"+job),
 	}},
 	{"PublishJob (newer)", toPublish, queue, steps{library("PublishJob", "@:0:0")}},
-	{"PublishJobs (unreleased)", toPublish, command("queue create @ -p 1 --dedup-window 5m"), steps{
+	{"PublishJobs (since 0.6)", toPublish, command("queue create @ -p 1 --dedup-window 5m"), steps{
 		library("PublishJobs", "Name:@:0:0 Duplicate:false DuplicateUnknown:false", "Name:@:0:0 Duplicate:true"),
 	}},
 	{"Jobs, Get, Find, Name (newer)", toPeek, all(deadJob, addJob), steps{
@@ -43,7 +43,7 @@ var libraryRows = []row{
 	{"Retry (edit) (newer)", toEditJob, deadJob, steps{library("Edit", "@:0:1"), dead(0), stored("@", "corrected")}},
 	{"Redrive (newer)", toRedrive, deadJob, steps{library("Redrive", "Jobs:1 .*Complete:true"), ready("@", 1), dead(0)}},
 	{"Snooze (newer)", toWork, queueWithJob, steps{library("Snooze"), queueHas(`"snoozed":1`)}},
-	{"Interrupt, Fail, Attempt (unreleased)", toWork, queueWithJob, steps{library("Interrupt", "attempt 1"), library("Fail", "attempt 1")}},
+	{"Interrupt, Fail, Attempt (since 0.6)", toWork, queueWithJob, steps{library("Interrupt", "attempt 1"), library("Fail", "attempt 1")}},
 	{"CancelRunning (newer)", toChangeJob, all(queueWithJob, take), steps{library("CancelRunning", "State:finished")}},
 
 	{"(role producer)", "--producer @", queue, steps{balanced(library("Publish")), ready("@", 3)}},

@@ -162,7 +162,7 @@ var managementRows = []row{
 		api("GET /api/federation-links/%2F", ""), api("GET /api/shovels/%2F", ""),
 	}},
 	{"GET connections, DELETE connections/*", "alter cluster", nil, steps{connected(closeOwnConnection)}},
-	{"GET connections/username/*, DELETE connections/username/* (unreleased)", "alter cluster", nil, steps{connected(closeConnectionsOfUser)}},
+	{"GET connections/username/*, DELETE connections/username/* (since 0.6)", "alter cluster", nil, steps{connected(closeConnectionsOfUser)}},
 	{"GET whoami, GET feature-flags, GET parameters, GET vhost-limits", "", nil, steps{
 		api("GET /api/whoami", "", "name"), api("GET /api/feature-flags", "", "stream_queue"), api("GET /api/parameters", ""), api("GET /api/vhost-limits", ""),
 		fails(api("GET /api/connections", ""), "forbidden"), fails(api("GET /api/users", ""), "forbidden"), fails(api("GET /api/policies", ""), "forbidden"),

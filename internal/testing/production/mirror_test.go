@@ -47,7 +47,7 @@ var mirrorRows = []row{
 		whileMirroring(copied, spread, command("mirror promote @ --quiet-for 100ms"+from, "@ is promoted", "dlq.@ is promoted")),
 		partitions("@", 1, 3), ready("@", 1), queueHas(config("share.delivery.count.limit", "7")), spread, asAdmin(publish), ready("@", 2),
 	}},
-	{"mirror run (definitions) (unreleased)", toMirror + "; alter cluster", all(source, atSource(
+	{"mirror run (definitions) (since 0.6)", toMirror + "; alter cluster", all(source, atSource(
 		command("acl add mirror describe cluster"), command("schedule create @-tick --topic @ --every 24h --value tick"))), steps{
 		command("mirror check"+from, "definitions are copied"),
 		whileMirroring(copied, soon(command("export --source-of @", "@-tick")), spread,

@@ -34,8 +34,11 @@ type clients struct {
 
 // lacks reports whether the program is too old for a row.
 func (c clients) lacks(r row) bool {
-	if strings.HasSuffix(r.name, "(newer)") {
+	switch {
+	case strings.HasSuffix(r.name, "(newer)"):
 		return c.release == proctest.GatewaysRelease
+	case strings.HasSuffix(r.name, "(since 0.6)"):
+		return c.release == proctest.GatewaysRelease || c.release == proctest.MirrorsRelease
 	}
 	return strings.HasSuffix(r.name, "(unreleased)") && c.release != ""
 }
@@ -71,7 +74,10 @@ func TestProduction(t *testing.T) {
 	t.Run("mirror", func(t *testing.T) { cl.run(t, mirrorRows, clients{}) })
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
 	t.Run("released", func(t *testing.T) {
-		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go")
+		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go")
+	})
+	t.Run("0.5", func(t *testing.T) {
+		cl.runReleased(t, proctest.MirrorsRelease, "main.go", "jobs.go", "running.go", "warnings.go")
 	})
 	t.Run("older", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")

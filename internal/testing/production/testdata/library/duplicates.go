@@ -7,7 +7,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 )
 
-// No release is compiled with this file.
+// Release 0.6 is compiled with this file, so it may use only what that release has.
 func init() {
 	publishTwice = func(ctx context.Context, c *client.Client, queue string) error {
 		for range 2 {

@@ -9,7 +9,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 )
 
-// proctest.GatewaysRelease is compiled without this file. The last release is compiled with it, so it may use only what that has.
+// proctest.GatewaysRelease is compiled without this file. proctest.MirrorsRelease is compiled with it, so it may use only what that has.
 func init() { newer = callJobs }
 
 // These are set by duplicates.go and attempts.go.

@@ -8,7 +8,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 )
 
-// The last release is compiled with this file, so it may use only what that release has.
+// proctest.MirrorsRelease is compiled with this file, so it may use only what that release has.
 func init() {
 	others := newer
 	newer = func(ctx context.Context, c *client.Client, name, queue string) (bool, error) {

@@ -22,7 +22,7 @@ func (w warnings) Write(line []byte) (int, error) {
 	return n, err
 }
 
-// The last release is compiled with this file, so it may use only what that release has.
+// proctest.MirrorsRelease is compiled with this file, so it may use only what that release has.
 func init() {
 	warned := make(warnings, 10)
 	if os.Args[1] == "Priority" || os.Args[1] == "OldJobs" {

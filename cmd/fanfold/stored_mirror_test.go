@@ -101,14 +101,19 @@ func openStoredStandby(t *testing.T, archive string) {
 	want(t, sample.ask("queue", "describe", "mail", "-o", "json"), `"ready": 1`)
 	want(t, sample.ask("job", "show", "mail:0:0", "-o", "json"), "no funds")
 	want(t, sample.ask("schedule", "list"), "yearly")
+	checkAncestry(t, s.address, "mail")
+}
 
-	c, err := kgo.NewClient(kgo.SeedBrokers(s.address))
+// checkAncestry checks that a mirror knows the topic from which its source was itself mirrored.
+func checkAncestry(t *testing.T, brokers, topic string) {
+	t.Helper()
+	c, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(brokers, ",")...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	a, err := mirrorwire.Call{List: &mirrorwire.List{Topic: "mail"}}.Ask(t.Context(), c)
-	if err != nil || len(a.Mirrors[0].SourceAncestry) != 1 {
+	a, err := mirrorwire.Call{List: &mirrorwire.List{Topic: topic}}.Ask(t.Context(), c)
+	if err != nil || len(a.Mirrors) != 1 || len(a.Mirrors[0].SourceAncestry) != 1 {
 		t.Errorf("the mirror does not know the source of its source: %+v, %v", a, err)
 	}
 }

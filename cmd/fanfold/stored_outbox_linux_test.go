@@ -15,7 +15,7 @@ var psqlCommand = regexp.MustCompile(`(?m)^\\.*$`)
 
 // checkOutbox loads the sample's outbox table into PostgreSQL, and has today's relay publish the waiting rows.
 // It does not run `outbox init`, because users do not run that again after an upgrade. The relay must bind the
-// table to its cluster without any new grant.
+// table to its cluster without any new grant, or honour the binding that the table has.
 func (r *storedRelease) checkOutbox(t *testing.T) {
 	pg := pgtest.Start(t)
 	s := &outboxStage{T: t, pg: pg, db: pg.Connect(t), url: pg.URL("postgres"), name: "fanfold_outbox"}
@@ -30,9 +30,12 @@ func (r *storedRelease) checkOutbox(t *testing.T) {
 	s.sql("INSERT INTO @ (topic, id, key, value) VALUES ('shipments', 'job-4', 'b', 'written today')")
 
 	s.useLeastGrants()
+	staging, _ := s.otherCluster()
+	if r.outboxIsBound {
+		staging.wantRefusal()
+	}
 	s.relay()
 	s.awaitEmpty()
-	staging, _ := s.otherCluster()
 	staging.wantRefusal()
 	jobs := succeed(t, "", "consume", "shipments", "-q", "-e", "-f", `%k|%s|%h\n`, "--brokers", r.brokers)
 	for _, pattern := range []string{

@@ -5,12 +5,15 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 
 // A storedRelease is a sample that also has what testdata/stored/add-release.sh makes, and a backup.
@@ -19,6 +22,8 @@ type storedRelease struct {
 	root    string
 	brokers string
 	hooks   *pushEndpoint
+
+	outboxIsBound bool // the release's relay has stored its cluster in the outbox
 }
 
 // openStoredRelease opens the data directories of such a sample, or restores its backup.
@@ -41,6 +46,11 @@ func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
 	r.checkEncryption()
 	r.checkSnoozedJob()
 	r.checkMirror()
+	if !strings.Contains(archive, proctest.MirrorsRelease) {
+		r.outboxIsBound = true
+		r.checkHistories()
+		r.checkStandby()
+	}
 	if !fromBackup { // the outbox table is not part of a backup
 		t.Run("outbox", r.checkOutbox)
 	}
@@ -190,4 +200,39 @@ func (r *storedRelease) checkMirror() {
 	fail(r.t, exitFailed, "mirror", "before the promotion\n", produce...)
 	r.ask("mirror", "promote", "invoices", "--force", "--from", unusedAddress(r.t))
 	succeed(r.t, "after the promotion\n", produce...)
+}
+
+// checkHistory compares the attempts of a queue's first job with those that the release has shown.
+func (r *storedRelease) checkHistory(queue string) {
+	r.t.Helper()
+	type shownJob struct {
+		State   string
+		History any
+	}
+	listed := r.listed("history-" + queue + ".txt")
+	want(r.t, listed, `"worker": "mailer on web-1"`, `"stack": "pay.py:7"`)
+	then := decode[shownJob](r.t, listed)
+	now := decode[shownJob](r.t, r.ask("job", "show", queue+":0:0", "-o", "json"))
+	if then.History == nil || !reflect.DeepEqual(now, then) {
+		r.t.Errorf("the job of %s was %+v, and is %+v", queue, then, now)
+	}
+}
+
+// checkHistories checks a dead letter and a job that has lost workers, and then runs both.
+func (r *storedRelease) checkHistories() {
+	r.checkHistory("declined")
+	r.checkHistory("crashing")
+	r.ask("job", "retry", "declined:0:0")
+	for _, queue := range []string{"declined", "crashing"} {
+		compareLines(r.t, "jobs of "+queue, sortedLines(r.ask("queue", "work", queue, "--exec", "cat; echo", "--exit")), []string{"job\n"})
+	}
+}
+
+// checkStandby fails over to the mirror of a queue. Only the open job may run, and the source's schedule must appear.
+func (r *storedRelease) checkStandby() {
+	checkAncestry(r.t, r.brokers, "refunds")
+	r.ask("mirror", "promote", "refunds", "--force", "--from", unusedAddress(r.t))
+	r.checkHistory("refunds")
+	want(r.t, r.ask("schedule", "describe", "yearly"), "refunds", "0 0 1 7 *", "paused")
+	compareLines(r.t, "jobs after the failover", sortedLines(r.ask("queue", "work", "refunds", "--exec", "cat; echo", "--exit")), []string{"failed\n"})
 }

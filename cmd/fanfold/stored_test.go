@@ -41,8 +41,12 @@ func TestStoredDataOpens(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			switch {
 			case strings.Contains(name, "release-"):
-				t.Run("directory", func(t *testing.T) { openStoredRelease(t, archive, false) })
-				t.Run("backup", func(t *testing.T) { openStoredRelease(t, archive, true) })
+				for _, from := range []string{"directory", "backup"} {
+					t.Run(from, func(t *testing.T) {
+						t.Parallel() // each mostly waits, for elections and for a schedule's next tick
+						openStoredRelease(t, archive, from == "backup")
+					})
+				}
 			case strings.HasPrefix(name, "cluster-"):
 				openStoredCluster(t, archive)
 			case name == "level-9":

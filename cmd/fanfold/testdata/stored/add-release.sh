@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Gives a running cluster a schedule, a queue that pushes, a tiered topic, a snoozed job and a mirror. It also writes
-# the dump of an outbox table and a key for backups: add-release.sh FANFOLD.
+# Gives a running cluster a schedule, a queue that pushes, a tiered topic, a snoozed job, job histories and mirrors.
+# It also writes the dump of an outbox table and a key for backups: add-release.sh FANFOLD.
 # make-level-3.sh and make-cluster.sh run it in the folder of their sample.
-# FANFOLD_DATABASE must be the URL of an empty PostgreSQL database, and the port 19595 must be free.
+# FANFOLD_DATABASE must be the URL of an empty PostgreSQL database, and the ports 19595 to 19599 must be free.
 set -euo pipefail
 fanfold=$1
 source_dir=$(mktemp -d)
@@ -43,17 +43,68 @@ receipt=$(curl -fsS -X POST "$api/take?wait=10s" | jq -r '.messages[0].receipt')
 date -u -d '+8760 hours' +%FT%TZ >snoozed-until.txt
 curl -fsS "$api/snooze" -d "{\"receipts\": [\"$receipt\"], \"delay\": \"8760h\"}"
 
-# A mirror with the offsets of a group. Its source is not part of the sample.
-source=127.0.0.1:19595
+# take URL VISIBILITY prints the receipt of a job from the queue at that URL.
+take() {
+  curl -fsS -X POST "$1/take?wait=30s&visibility=$2" -H 'Fanfold-Isolation: true' -H 'Fanfold-Worker: mailer on web-1' |
+    jq -er '.messages[0].receipt'
+}
+# fail_job URL fails the next job of the queue at that URL.
+fail_job() {
+  local receipt
+  receipt=$(take "$1" 1m)
+  curl -fsS "$1/nack" -d "{\"receipts\": [\"$receipt\"], \"error\": {\"type\": \"Declined\", \"message\": \"no funds\", \"stack\": \"pay.py:7\"}}"
+}
+
+# Job histories: a dead letter, and a waiting job that has lost two workers and so must run alone.
+api=http://127.0.0.1:19594/v1/queues
+for queue in declined crashing; do
+  "$fanfold" queue create "$queue" --partitions 1 --max-deliveries 5 --backoff 0s
+  echo job | "$fanfold" produce "$queue" -q
+  fail_job "$api/$queue"
+done
+receipt=$(take "$api/declined" 1m)
+curl -fsS "$api/declined/reject" -d "{\"receipts\": [\"$receipt\"]}"
+await '"dead_letter"' "$fanfold" job show declined:0:0 -o json
+take "$api/crashing" 1s
+take "$api/crashing" 1s
+await '"state": "ready"' "$fanfold" job show crashing:0:0 -o json
+for queue in declined crashing; do "$fanfold" job show "$queue:0:0" -o json >"history-$queue.txt"; done
+
+# serve PORT starts a cluster that is not part of the sample. Its HTTP API has the next port.
+serve() {
+  "$fanfold" serve --data-dir "$source_dir/$1" --listen "127.0.0.1:$1" --http-listen "127.0.0.1:$(($1 + 1))" \
+    --set offsets.topic.num.partitions=2 >"$source_dir/$1.out" &
+  await 'Ctrl-C stops it' cat "$source_dir/$1.out"
+}
+source=127.0.0.1:19595 origin=127.0.0.1:19597
 there() { "$fanfold" "$@" --brokers "$source"; }
-"$fanfold" serve --data-dir "$source_dir/data" --listen "$source" --http-listen 127.0.0.1:0 \
-  --set offsets.topic.num.partitions=2 >"$source_dir/out" &
-await 'Ctrl-C stops it' cat "$source_dir/out"
+serve 19595
+serve 19597
+
+# The sample is the standby of a queue with a failed and a finished job, and of a schedule. The source has itself
+# got that queue from a mirror, so the sample also stores an ancestry.
+"$fanfold" queue create refunds --partitions 1 --backoff 0s --brokers "$origin"
+printf 'failed\nfinished\n' | "$fanfold" produce refunds -q --brokers "$origin"
+"$fanfold" mirror run --from "$origin" --brokers "$source" &
+mirror=$!
+until [ "$(there mirror status | grep -c 'in sync')" = 2 ]; do sleep 0.1; done
+there mirror promote '*' --quiet-for 1s
+kill "$mirror"
+wait "$mirror"
+fail_job http://127.0.0.1:19596/v1/queues/refunds
+there job cancel refunds:0:1
+there job show refunds:0:0 -o json >history-refunds.txt
+there schedule create yearly --topic refunds --cron '0 0 1 7 *' --value tick
+there schedule pause yearly
+
+# It also has a mirror with the offsets of a group.
 there topic create invoices --partitions 2 -c retention.ms=-1
 for i in $(seq 20); do echo "customer-$i:invoice $i"; done | there produce invoices -K : -H region=eu -q
 there consume invoices --group accounting -n 5 -q >/dev/null
-"$fanfold" mirror run invoices --from "$source" &
+"$fanfold" mirror run --from "$source" &
 mirror=$!
+await yearly "$fanfold" export --source-of refunds
+until "$fanfold" mirror promote refunds --force --dry-run --from 127.0.0.1:19599 -o json | jq -e 'any(.[]; .queues[0].jobs == 1)'; do sleep 0.1; done
 await '"state": "ready"' "$fanfold" mirror status invoices -o json
 format='%t %p %o %T %K %k %S %s %h\n'
 there consume invoices -q -e -f "$format" | sort >mirrored.txt

@@ -1,8 +1,8 @@
+//go:build ci
+
 package client_test
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -15,24 +15,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
-
-// A webhook arrives twice, and becomes one job.
-func ExampleClient_PublishJobs() {
-	_, c, end := startExample()
-	defer end()
-	ctx := context.Background()
-	if err := c.CreateQueue(ctx, "webhooks", client.QueueOptions{Partitions: 1, DedupWindow: 5 * time.Minute}); err != nil {
-		fmt.Println(err)
-		return
-	}
-	for range 2 {
-		published := c.PublishJobs(ctx, client.Message{Topic: "webhooks", ID: "evt_17", Value: []byte("paid")})[0]
-		fmt.Println(published.Name, published.Duplicate, published.Err)
-	}
-	// Output:
-	// webhooks:0:0 false <nil>
-	// webhooks:0:0 true <nil>
-}
 
 func TestPublishJobsReportsDuplicates(t *testing.T) {
 	t.Parallel()

@@ -1,17 +1,15 @@
+//go:build ci
+
 package client_test
 
 import (
 	"context"
 	"io"
-	"sync"
 	"testing"
 	"time"
 
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/trace"
-	"go.opentelemetry.io/otel/trace/embedded"
-	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
@@ -63,51 +61,6 @@ func TestEvents(t *testing.T) {
 	if got := placed.Envelope(); !got.Time.Equal(at) {
 		t.Errorf("the time is %v", got.Time)
 	}
-}
-
-// spans is a TracerProvider that keeps what is started.
-type spans struct {
-	embedded.TracerProvider
-	mu  sync.Mutex
-	all []span
-}
-
-type span struct {
-	name   string
-	self   trace.SpanContext
-	parent trace.SpanContext
-	links  []trace.Link
-	noop.Span
-	attributes map[attribute.Key]attribute.Value
-}
-
-func (s span) SetAttributes(all ...attribute.KeyValue) {
-	for _, a := range all {
-		s.attributes[a.Key] = a.Value
-	}
-}
-
-func (s *spans) Tracer(string, ...trace.TracerOption) trace.Tracer { return spanMaker{spans: s} }
-
-type spanMaker struct {
-	embedded.Tracer
-	*spans
-}
-
-func (s spanMaker) Start(ctx context.Context, name string, opts ...trace.SpanStartOption) (context.Context, trace.Span) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	cfg, parent := trace.NewSpanStartConfig(opts...), trace.SpanContextFromContext(ctx)
-	of := parent.TraceID()
-	if !of.IsValid() {
-		of = trace.TraceID{15: byte(len(s.all) + 1)}
-	}
-	self := trace.NewSpanContext(trace.SpanContextConfig{TraceID: of, SpanID: trace.SpanID{7: byte(len(s.all) + 1)}, TraceFlags: trace.FlagsSampled})
-	made := span{name, self, parent, cfg.Links(), noop.Span{}, map[attribute.Key]attribute.Value{}}
-	made.SetAttributes(cfg.Attributes()...)
-	s.all = append(s.all, made)
-	ctx = trace.ContextWithSpanContext(ctx, self)
-	return ctx, made
 }
 
 // The span of handling is linked to that of publishing.

@@ -1,3 +1,5 @@
+//go:build ci
+
 package client_test
 
 import (
@@ -14,42 +16,6 @@ import (
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
 )
-
-// keys is a server like Redis, in memory.
-type keys struct {
-	mu  sync.Mutex
-	all map[string]string
-}
-
-func (k *keys) Add(_ context.Context, key, value string, _ time.Duration) (bool, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if _, ok := k.all[key]; ok {
-		return false, nil
-	}
-	k.all[key] = value
-	return true, nil
-}
-
-func (k *keys) Get(_ context.Context, key string) (string, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.all[key], nil
-}
-
-func (k *keys) Set(_ context.Context, key, value string, _ time.Duration) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.all[key] = value
-	return nil
-}
-
-func (k *keys) Delete(_ context.Context, key string) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	delete(k.all, key)
-	return nil
-}
 
 func stores(t *testing.T) map[string]client.Store {
 	return map[string]client.Store{

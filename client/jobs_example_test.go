@@ -72,3 +72,21 @@ func ExampleJobs_Redrive() {
 	// Output:
 	// {Jobs:2 Gone:0 Locked:0 Complete:true}
 }
+
+// A webhook arrives twice, and becomes one job.
+func ExampleClient_PublishJobs() {
+	_, c, end := startExample()
+	defer end()
+	ctx := context.Background()
+	if err := c.CreateQueue(ctx, "webhooks", client.QueueOptions{Partitions: 1, DedupWindow: 5 * time.Minute}); err != nil {
+		fmt.Println(err)
+		return
+	}
+	for range 2 {
+		published := c.PublishJobs(ctx, client.Message{Topic: "webhooks", ID: "evt_17", Value: []byte("paid")})[0]
+		fmt.Println(published.Name, published.Duplicate, published.Err)
+	}
+	// Output:
+	// webhooks:0:0 false <nil>
+	// webhooks:0:0 true <nil>
+}

@@ -1,3 +1,5 @@
+//go:build ci || processes
+
 package main
 
 import (

@@ -19,6 +19,9 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
+// allTags are the build tags that select all tests.
+const allTags = "ci,processes"
+
 // platforms are those that the program is built for.
 var platforms = []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/arm64", "windows/amd64", "windows/arm64"}
 
@@ -60,7 +63,7 @@ func (p listed) ours() bool { return p.Module != nil && p.Module.Main }
 // listPackages returns the packages of the module, their tests if they are wanted, and all that
 // they import, which come before them.
 func listPackages(system, arch string, tests bool) (packages []listed, err error) {
-	cmd := exec.Command("go", "list", "-tags=processes", "-deps", fmt.Sprint("-test=", tests), "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
+	cmd := exec.Command("go", "list", "-tags="+allTags, "-deps", fmt.Sprint("-test=", tests), "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
 	cmd.Dir = repository
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch)
 	var stderr strings.Builder

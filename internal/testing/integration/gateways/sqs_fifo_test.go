@@ -1,3 +1,5 @@
+//go:build ci || processes
+
 package gateways_test
 
 import (

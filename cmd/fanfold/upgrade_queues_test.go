@@ -27,14 +27,15 @@ import (
 type upgrade struct {
 	release string // its commit
 	level   int    // its feature level
+	rolling bool   // the nodes are upgraded one by one; otherwise all restart together, unless there is a hold
 
 	// hold, if set, runs before the upgrade. It must leave the nodes on the last release, with the level held.
 	// The operator then finalizes in the end.
 	hold func(l *level10Load, awaitProgress func(when string))
 }
 
-// upgradeWithQueues upgrades a cluster from a release. The last release is
-// upgraded node by node, and older ones by a full restart. A rolling restart follows, in which the nodes load
+// upgradeWithQueues upgrades a cluster from a release, node by node or by a full restart.
+// A rolling restart follows, in which the nodes load
 // what both versions have stored. Nothing may be lost, and nothing may be done twice.
 //
 // Throughout, clients write and read, workers accept and reject jobs, a producer commits and aborts
@@ -107,7 +108,7 @@ func upgradeWithQueues(t *testing.T, u upgrade) {
 	if held {
 		u.hold(level10, awaitProgress)
 	}
-	if held || release == proctest.LastRelease {
+	if held || u.rolling {
 		f.roll(l, func(s *server) { s.via = nil }, func(s *server) {
 			awaitProgress("after a node's upgrade")
 			resting.upgraded(1 + slices.Index(f.nodes, s))

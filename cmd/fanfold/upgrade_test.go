@@ -35,10 +35,18 @@ const (
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds the last release")
-	upgradeWithQueues(t, upgrade{release: proctest.LastRelease, level: proctest.LastReleaseLevel})
+	upgradeWithQueues(t, upgrade{release: proctest.LastRelease, level: proctest.LastReleaseLevel, rolling: true})
 }
 
-// TestUpgradeByFullRestart upgrades clusters that are older than the last release in the only supported way:
+// TestRollingUpgradeSkipsARelease rolls from 0.5. Today's nodes still serve at its feature level, so they do not
+// refuse to join its clusters.
+func TestRollingUpgradeSkipsARelease(t *testing.T) {
+	t.Parallel()
+	longtest.FromCI(t, "it builds an old release")
+	upgradeWithQueues(t, upgrade{release: proctest.MirrorsRelease, level: proctest.MirrorsReleaseLevel, rolling: true})
+}
+
+// TestUpgradeByFullRestart upgrades clusters that are older than the last release:
 // all nodes stop, and then all start with today's program. Clients keep running throughout.
 func TestUpgradeByFullRestart(t *testing.T) {
 	t.Parallel()

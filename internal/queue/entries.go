@@ -49,7 +49,12 @@ func (s *Service) Commit(ctx context.Context, p *catalog.Plan) error {
 	if p.Err != nil || len(p.Steps()) == 0 {
 		return p.Err
 	}
-	if _, err := s.node.Propose(ctx, p.Command()); err != nil {
+	_, err := s.node.Propose(ctx, p.Command())
+	if errors.Is(err, kerr.ResourceNotFound) {
+		// The plan has checked that the owners of its definitions exist, so one of them was deleted since then.
+		return cluster.ErrChangedMeanwhile
+	}
+	if err != nil {
 		return err
 	}
 	s.Spread(context.WithoutCancel(ctx))

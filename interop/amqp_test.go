@@ -61,7 +61,7 @@ func TestAMQPJobs(t *testing.T) {
 		jobs["oslo"] = python("oslo", "oslo_jobs.py")
 		jobs["symfony"] = []string{"php", abs(t, "clients/amqp/php/messenger.php"), b.url()}
 		jobs["spring"] = []string{
-			filepath.Join(jdk, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+			filepath.Join(jdk, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", noPerfFile, "-XX:TieredStopAtLevel=1",
 			"-cp", filepath.Join(suite.work, "spring-amqp-classes") + ":" + inCache(t, "spring-amqp", "lib", "*"), "SpringJobs", b.url(),
 		}
 	}

@@ -132,7 +132,7 @@ func TestAWSPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	java := []string{
-		filepath.Join(home, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+		filepath.Join(home, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", noPerfFile, "-XX:TieredStopAtLevel=1",
 		"-cp", filepath.Join(suite.work, "aws-classes") + ":" + inCache(t, "aws-java", "lib", "*"),
 	}
 	node, err := exec.LookPath("node")

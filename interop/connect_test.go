@@ -75,7 +75,7 @@ func startConnect(t *testing.T, b *broker.Broker) *connectWorker {
 		t.Fatal(err)
 	}
 	w.process = startProcess(t, "connect", []string{
-		filepath.Join(home, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(suite.work, "connect-classes") + ":" + filepath.Join(lib, "*"),
+		filepath.Join(home, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", noPerfFile, "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(suite.work, "connect-classes") + ":" + filepath.Join(lib, "*"),
 		"-Dlog4j2.configurationFile=" + abs(t, "broker/kafka/log4j2.properties"), "org.apache.kafka.connect.cli.ConnectDistributed", file,
 	})
 	return w

@@ -27,7 +27,7 @@ func flinkCopy(t *testing.T, b *broker.Broker, from, to, state, naming string) *
 		t.Fatal(err)
 	}
 	return startProcess(t, "flink", []string{
-		filepath.Join(home, "bin", "java"), "-Xmx512m", "-XX:+UseSerialGC", "--add-opens=java.base/java.util=ALL-UNNAMED", "--add-opens=java.base/java.lang=ALL-UNNAMED",
+		filepath.Join(home, "bin", "java"), "-Xmx512m", "-XX:+UseSerialGC", noPerfFile, "--add-opens=java.base/java.util=ALL-UNNAMED", "--add-opens=java.base/java.lang=ALL-UNNAMED",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 		"-cp", filepath.Join(suite.work, "flink-classes") + ":" + filepath.Join(lib, "*"), "FlinkCopy", b.Addr, from, to, from, state, naming,
 	})

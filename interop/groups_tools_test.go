@@ -96,7 +96,7 @@ func toolsAlone(t *testing.T) *kafkaTools {
 		t.Fatal(err)
 	}
 	return &kafkaTools{t: t, java: []string{
-		kafka.Java, "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(lib, "*"),
+		kafka.Java, "-Xmx256m", "-XX:+UseSerialGC", noPerfFile, "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(lib, "*"),
 		"-Dlog4j2.configurationFile=" + kafka.Log4j2,
 	}}
 }

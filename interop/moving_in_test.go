@@ -81,7 +81,7 @@ func TestMirrorMaker(t *testing.T) {
 
 	settings := fmt.Sprintf(mirrorMakerSettings, old.Addr, moved.Addr)
 	mirror := startProcess(t, "MirrorMaker", []string{
-		kafka.Java, "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", inCache(t, "kafka-mirror-4.3.1", "lib", "*"),
+		kafka.Java, "-Xmx512m", "-XX:+UseSerialGC", noPerfFile, "-XX:TieredStopAtLevel=1", "-cp", inCache(t, "kafka-mirror-4.3.1", "lib", "*"),
 		"-Dlog4j2.configurationFile=" + kafka.Log4j2, "org.apache.kafka.connect.mirror.MirrorMaker", written(t, "mirror.properties", settings),
 	})
 	stop := sync.OnceFunc(func() {

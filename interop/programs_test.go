@@ -41,7 +41,7 @@ func programs(t *testing.T) []program {
 	}
 	in := func(parts ...string) string { return filepath.Join(append([]string{suite.work}, parts...)...) }
 	java := []string{
-		filepath.Join(jdk, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+		filepath.Join(jdk, "bin", "java"), "-Xmx256m", "-XX:+UseSerialGC", noPerfFile, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 		"-cp", in("java-classes") + ":" + in("java-lib", "*"), "Driver",
 	}
 	if !suite.full {

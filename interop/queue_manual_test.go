@@ -89,7 +89,7 @@ func javaWorker(t *testing.T, program string) []string {
 	file, libraries := written(t, "Worker.java", program), filepath.Join(suite.work, "java-lib", "*")
 	compile(t, filepath.Join(home, "bin", "javac"), "-cp", libraries, file)
 	return []string{
-		filepath.Join(home, "bin", "java"), "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+		filepath.Join(home, "bin", "java"), "-Xmx128m", "-XX:+UseSerialGC", noPerfFile, "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 		"-cp", libraries + ":" + filepath.Dir(file), "Worker",
 	}
 }

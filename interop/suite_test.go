@@ -24,6 +24,10 @@ import (
 // topicPartitions is how many partitions the trees' topics have.
 const topicPartitions = 8
 
+// noPerfFile turns off a JVM's statistics file. A JVM that finds its file locked by another one prints a warning to
+// standard output, where the tests expect only the program's results.
+const noPerfFile = "-XX:-UsePerfData"
+
 // suite is what all tests share.
 var suite struct {
 	work   string // what setup.sh installed

@@ -1,5 +1,5 @@
 # `make` lists the targets.
-.PHONY: help build dist cluster test processes race stress lint fuzz cross interop bench ci long
+.PHONY: help build dist cluster test processes race stress lint fuzz cross interop bench ci full long
 
 help: ## list the targets
 	@sed -n 's/^\([a-z]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 12
@@ -17,8 +17,8 @@ cluster: build ## three nodes on this machine, until Ctrl-C: 127.0.0.1:9092, 919
 test: ## the quick tier of the tests; it needs only Go
 	go test ./...
 
-processes: ## the CI tier: tests of processes, and larger random tests
-	bash .ci/run processes
+processes: ## all tests that start processes
+	bash .ci/run full processes
 
 race: ## all packages under the race detector
 	bash .ci/run long race-simulation race
@@ -27,7 +27,7 @@ stress: ## the CI tier with random delays in syncs, metadata and locks
 	bash .ci/run stress
 
 lint: ## formatting, vet, and the linters of all languages
-	bash .ci/run build lint
+	bash .ci/run full build lint
 
 fuzz: ## the fuzz targets that a client reaches before its login, briefly
 	bash .ci/run fuzz
@@ -41,8 +41,11 @@ interop: ## the other languages' clients, with part of Go's source tree
 bench: ## Fanfold beside other brokers, in about an hour: bench/RESULTS.md
 	go run ./bench/compare
 
-ci: ## everything that must hold before a change is taken
+ci: ## the gate, which each change must pass
 	bash .ci/run
+
+full: ## the gate and the slower checks: over an hour
+	bash .ci/run full
 
 long: ## the long tier, and the long form of the other checks: hours
 	bash .ci/run long

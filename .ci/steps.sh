@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154 # .ci/run sets long, tmp and cores
+# shellcheck shell=bash disable=SC2154 # .ci/run sets form, tmp, cores and step_dir
 # The steps of .ci/run. A step goes on after a failed `check`, and ends at any other failed command.
 
 staticcheck_version=v0.8.2
@@ -8,8 +8,13 @@ helm_version=4.2.0
 kubernetes_version=1.34.3
 etcd_version=3.4.16
 
+gate_list=$PWD/.ci/gate.txt
+
 # .golangci.yml holds for the lines that were written after this commit.
 lint_since=c8d568a22869
+
+# all_tags select all test files of a module.
+all_tags=ci,processes
 
 # modules are the folders with a go.mod: the product, the other clients, the
 # checks of what deploys it, and the program of `make dist`.
@@ -31,8 +36,17 @@ exposed_trees=(./broker ./protocol ./internal/gateway ./internal/auth/jwt ./inte
 # Packages whose fuzz targets run a server or a log for each input. They get a tenth of the inputs.
 slow_fuzzers=(./broker ./internal/gateway/httpapi ./log ./replication/peer)
 
-# by_form SHORT LONG prints the one for this run.
-by_form() { if [ -z "$long" ]; then echo "$1"; else echo "$2"; fi; }
+# by_form GATE FULL LONG prints the argument for the form of this run.
+by_form() {
+  case $form in
+  gate) echo "$1" ;;
+  full) echo "$2" ;;
+  long) echo "$3" ;;
+  esac
+}
+
+# tier prints the tier of the tests in this run.
+tier() { by_form ci ci long; }
 
 # inside DIR COMMAND... runs the command there.
 inside() (
@@ -42,24 +56,46 @@ inside() (
 
 # go_test TIER ARGUMENT... runs tests. It takes no results from Go's cache.
 go_test() {
-  FANFOLD_TIER=$1 check follow go test -json -count=1 -timeout "$(by_form 30m 4h)" "${@:2}"
+  FANFOLD_TIER=$1 check follow go test -json -count=1 -timeout "$(by_form 30m 30m 4h)" "${@:2}"
+}
+
+# gate_tests STEP PACKAGE prints the names that gate.txt lists for a package, as regular expressions.
+gate_tests() { awk -v step="$1" -v package="$2" '$1 == step && $2 == package { gsub(/\*/, ".*", $3); print $3 }' "$gate_list"; }
+
+# run_gate STEP TIER ARGUMENT... runs the tests that gate.txt lists for a step, one package at a time.
+run_gate() {
+  local package pattern name
+  for package in $(awk -v step="$1" '$1 == step && !seen[$2]++ { print $2 }' "$gate_list"); do
+    # Go matches each level of a name separately, so TestA/b becomes ^TestA$/^b$.
+    pattern=$(gate_tests "$1" "$package" | sed 's|/|$/^|g; s|.*|^&$|' | paste -s -d '|')
+    go_test "${@:2}" -run "$pattern" "$package"
+    gate_tests "$1" "$package" | while read -r name; do check has_result "$name"; done
+  done
+}
+
+# has_result TEST fails unless the test has ended in this step, because `go test -run` ignores an unknown name.
+has_result() {
+  grep -qE "\"Test\":\"$1\"" "$step_dir/tests.json" ||
+    die "no test has ended that matches $1. If you have renamed it, change .ci/gate.txt"
 }
 
 # packages TEMPLATE prints what `go list` makes of the template for each package, as words for go_test.
-packages() { go list -e -tags processes -f "$1" ./... | sed 's|^github.com/fanfold/fanfold|.|'; }
+packages() { go list -e -tags "$all_tags" -f "$1" ./... | sed 's|^github.com/fanfold/fanfold|.|'; }
 
-# tagged PATTERN prints the packages that have a file with such a build constraint.
+# needs_tag TAG prints a pattern for the build constraints that require the tag. `ci || processes` requires neither.
+needs_tag() { echo "^//go:build (.*&& )?$1( &&.*)?\$"; }
+
+# tagged TAG prints the packages that have a file which requires the build tag.
 tagged() {
-  { grep -rlE --include='*.go' --exclude-dir={.work,interop,deploy,testdata} "^//go:build.*$1" . || true; } | sed 's|/[^/]*$||' | sort -u
+  { grep -rlE --include='*.go' --exclude-dir={.work,interop,deploy,testdata} "$(needs_tag "$1")" . || true; } | sed 's|/[^/]*$||' | sort -u
 }
 
 # analyze TAGS_FLAG COMMAND... runs vet or a linter on the files of all modules and build tags. The tag
 # stress is set only for the packages that name it, because all others would be compiled again.
 analyze() {
   local module package
-  for module in "${modules[@]}"; do check inside "$module" "${@:2}" "$1=processes" ./...; done
-  for package in $(tagged stress); do check "${@:2}" "$1=processes,stress" "$package"; done
-  for package in $(tagged '!processes'); do check "${@:2}" "$package"; done
+  for module in "${modules[@]}"; do check inside "$module" "${@:2}" "$1=$all_tags" ./...; done
+  for package in $(tagged stress); do check "${@:2}" "$1=$all_tags,stress" "$package"; done
 }
 
 step_build() {
@@ -98,7 +134,7 @@ step_lint() {
   PATH=$tmp/bin:$PATH
   for language in shell python javascript; do check bash .ci/lint-scripts.sh "$language"; done
   check lint_workflows
-  check lint_all_go
+  if [ "$form" != gate ]; then check lint_all_go; fi
   check lint_new_go
 }
 
@@ -128,38 +164,49 @@ install_servers() {
   PATH=$PATH:$cache/seaweedfs/bin:$cache/postgres/bin
 }
 
-# step_test runs the README's command, `go test ./...`. The ci tier includes all that the quick tier does, so each
-# test runs only once. The long form runs the quick tier too, whose random tests are smaller.
+# step_quick runs the README's command, `go test ./...`.
+step_quick() {
+  go_test quick ./...
+}
+
+# step_test runs all tests that start no processes. The long form also runs the small sizes of the random tests
+# with its new seed.
 step_test() {
   install_servers
-  if [ -z "$long" ]; then
-    go_test ci ./...
+  if [ "$form" = long ]; then
+    go_test quick -tags ci ./...
+    go_test long -tags ci -p 1 ./...
   else
-    go_test quick ./...
-    go_test long -p 1 ./...
+    go_test ci -tags ci ./...
   fi
-  # Parts of package client take part in these simulations only with franz-go's tag synctests.
-  go_test "$(by_form quick long)" -tags synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest
+  [ "$form" != gate ] || return 0
+  # Parts of package client take part in these simulations only with franz-go's tag synctests. With that tag,
+  # most of the product is compiled again.
+  go_test "$(by_form quick quick long)" -tags ci,synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest
 }
 
 # process_tests PACKAGE prints a pattern for the tests in the package's files with the tag processes.
 process_tests() {
-  grep -lE '^//go:build.*processes' "$1"/*_test.go | xargs sed -nE 's/^func ((Test|Fuzz|Example)[A-Za-z0-9_]*)\(.*/\1/p' | paste -s -d '|'
+  grep -lE "$(needs_tag processes)" "$1"/*_test.go | xargs sed -nE 's/^func ((Test|Fuzz|Example)[A-Za-z0-9_]*)\(.*/\1/p' | paste -s -d '|'
 }
 
-# step_processes runs the tests that step_test leaves out: those with the tag processes. It runs one package at a time.
+# step_processes runs the tests that step_test leaves out: those that need the tag processes. It runs one package at a time.
 step_processes() {
   local package
   install_servers
+  if [ "$form" = gate ]; then
+    run_gate processes ci -tags processes
+    return
+  fi
   for package in $(tagged processes); do
-    go_test "$(by_form ci long)" -tags processes -run "^($(process_tests "$package"))\$" "$package"
+    go_test "$(tier)" -tags processes -run "^($(process_tests "$package"))\$" "$package"
   done
 }
 
 # step_stress runs all tests with the delays of internal/stress. The tags are in GOFLAGS, so that the
 # programs that tests build get the delays too.
 step_stress() {
-  GOFLAGS+=' -tags=processes,stress'
+  GOFLAGS+=" -tags=$all_tags,stress"
   go_test ci -p 1 ./...
 }
 
@@ -177,29 +224,29 @@ with_race() {
 # step_race_simulation runs simulated clusters under the race detector. It is part of the long form.
 step_race_simulation() {
   with_race
-  go_test ci -race -cpu 1 -tags synctests -timeout 60m -skip "$(by_form "$exhaustive_tests" '')" ./internal/testing/simtest
+  go_test ci -race -cpu 1 -tags ci,synctests -timeout 60m -skip "$(by_form "$exhaustive_tests" "$exhaustive_tests" '')" ./internal/testing/simtest
 }
 
 # step_race: clusters of processes run after the other packages, since each process is ten times as slow. The tests
 # of a package run one at a time: on their one thread, a test in virtual time would use up the deadline of one in real time.
 step_race() {
   with_race
-  if [ -z "$long" ]; then
-    go_test quick -race -cpu 1 -parallel 1 -tags synctests -skip "$exhaustive_tests" "${race_packages[@]}"
+  if [ "$form" != long ]; then
+    go_test quick -race -cpu 1 -parallel 1 -tags ci,synctests -skip "$exhaustive_tests" "${race_packages[@]}"
     go_test quick -race -tags processes,synctests -run '^TestKilled(Broker|Nodes)' ./cmd/fanfold
     return
   fi
   local others
   others=$(packages '{{.ImportPath}}' | grep -vx -e ./cmd/fanfold -e ./internal/testing/simtest)
   # shellcheck disable=SC2086 # one word for each package
-  go_test ci -race -cpu 1 -parallel 1 -tags processes,synctests $others
+  go_test ci -race -cpu 1 -parallel 1 -tags "$all_tags,synctests" $others
   go_test quick -race -tags processes,synctests ./cmd/fanfold
 }
 
 # fuzz_targets prints the package and the name of each fuzz target of this run.
 fuzz_targets() {
   local trees=("${exposed_trees[@]}")
-  if [ -n "$long" ]; then trees=(.); fi
+  if [ "$form" = long ]; then trees=(.); fi
   grep -roE --include='*_test.go' --exclude-dir=.work '^func Fuzz[A-Z][A-Za-z0-9_]*' "${trees[@]}" |
     sed 's|/[^/]*:func||' | sort || die 'no fuzz target found'
 }
@@ -210,7 +257,7 @@ build_fuzzers() {
   local package all
   all=$(fuzz_targets | cut -d ' ' -f 1 | sort -u)
   for package in $all; do
-    check inside "$package" go test -c -tags processes -gcflags=github.com/fanfold/fanfold/...=-d=libfuzzer -o "$tmp/fuzz/$package/fuzzer"
+    check inside "$package" go test -c -tags "$all_tags" -gcflags=github.com/fanfold/fanfold/...=-d=libfuzzer -o "$tmp/fuzz/$package/fuzzer"
   done
 }
 
@@ -231,7 +278,7 @@ step_fuzz() {
 # "context deadline exceeded" although it has found nothing.
 fuzz() {
   local dir=$tmp/fuzz/$1 inputs
-  inputs=$(by_form 20000 500000)
+  inputs=$(by_form 20000 20000 500000)
   if among "$1" "${slow_fuzzers[@]}"; then inputs=$((inputs / 10)); fi
   mkdir -p "$dir"
   if inside "$1" "$dir/fuzzer" -test.run='^$' -test.fuzz="^$2\$" -test.fuzztime="${inputs}x" \
@@ -256,15 +303,15 @@ fuzz_result() {
 # step_cross checks the types of everything on the other platforms, as step_test does too. Its long
 # form also vets everything there. The long form of step_deploy builds the program there.
 step_cross() {
-  go_test ci -tags processes -run '^TestOtherPlatforms$' ./internal/testing/lint
-  [ -n "$long" ] || return 0
-  for os in darwin windows; do check env GOOS="$os" GOARCH=amd64 go vet -tags processes ./...; done
+  go_test ci -run '^TestOtherPlatforms$' ./internal/testing/lint
+  [ "$form" = long ] || return 0
+  for os in darwin windows; do check env GOOS="$os" GOARCH=amd64 go vet -tags "$all_tags" ./...; done
 }
 
 # step_bench runs workloads of the comparison for a second, and judges no time:
 # each reads back what it wrote. The long form runs all, the short one a few.
 step_bench() {
-  if [ -z "$long" ]; then
+  if [ "$form" != long ]; then
     check go run ./bench/compare -quick -systems fanfold -out "$tmp/bench" \
       -workloads produce-1k,exchange-64,consume-disk,transactions-16,recovery,queue-single,queue-http,failover-kill
     return
@@ -280,13 +327,13 @@ step_bench() {
 step_deploy() {
   check install_kubernetes
   PATH=$cache/helm/bin:$cache/kubernetes/bin:$PATH
-  for module in deploy/dist deploy/check; do inside "$module" go_test "$(by_form ci long)" -tags processes ./...; done
+  for module in deploy/dist deploy/check; do inside "$module" go_test "$(tier)" -tags processes ./...; done
 }
 
 install_kubernetes() {
   command -v micromamba >/dev/null || die 'micromamba is not installed; it installs Helm and Kubernetes for the tests of the chart'
   from_conda helm "kubernetes-helm=$helm_version"
-  [ -n "$long" ] || return 0
+  [ "$form" = long ] || return 0
   from_conda kubernetes "kubernetes-server=$kubernetes_version" "kubernetes-client=$kubernetes_version" "etcd=$etcd_version"
 }
 
@@ -295,13 +342,24 @@ step_libraries() {
   for language in typescript python; do check bash .ci/libraries.sh "$language"; done
   check bash interop/libraries/setup.sh
   check install_postgres
+  PATH=$PATH:$cache/postgres/bin
+  if [ "$form" = gate ]; then
+    inside interop run_gate libraries ci
+    return
+  fi
   check install_nginx
   check install_uwsgi
-  PATH=$PATH:$cache/postgres/bin:$cache/nginx/sbin:$cache/uwsgi/bin # uWSGI comes last, because it has its own python3
+  PATH=$PATH:$cache/nginx/sbin:$cache/uwsgi/bin # uWSGI comes last, because it has its own python3
   inside interop go_test ci ./libraries
 }
 
 # step_interop sets a seed, because these tests would draw one.
 step_interop() {
-  FANFOLD_SEED=${FANFOLD_SEED:-1} check follow bash interop/run.sh "$(by_form --quick --full)" --json
+  export FANFOLD_SEED=${FANFOLD_SEED:-1}
+  if [ "$form" = gate ]; then
+    bash interop/setup.sh
+    inside interop run_gate interop quick
+    return
+  fi
+  check follow bash interop/run.sh "$(by_form --quick --quick --long)" --json
 }

@@ -15,6 +15,6 @@
 //	INTEROP_BROKER   fanfold (default) or kafka
 //	FANFOLD_BIN      the fanfold binary; built from ../cmd/fanfold when empty;
 //	                 none, with another broker, leaves fanfold out
-//	FANFOLD_TIER     long for a full run; the others send only a part of Go's source tree
+//	FANFOLD_TIER     long for a long run; the others send only a part of Go's source tree
 //	FANFOLD_SEED     the seed of random sequences; a new one when empty
 package interop

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Other languages' clients against a broker: run.sh [--quick|--full] [--kafka] [--json]
-# [-- arguments of go test]. --quick (the default) sends part of Go's source tree. --full, or
+# Other languages' clients against a broker: run.sh [--quick|--long] [--kafka] [--json]
+# [-- arguments of go test]. --quick (the default) sends part of Go's source tree. --long, or
 # FANFOLD_TIER=long, sends all of it and runs more clients. --kafka tests Apache Kafka instead of
 # Fanfold. --json prints the results as `go test -json` does.
 set -euo pipefail
@@ -10,17 +10,17 @@ flags=(-count=1 -timeout 40m)
 while [ $# -gt 0 ]; do
   case $1 in
   --quick) FANFOLD_TIER=quick ;;
-  --full) FANFOLD_TIER=long ;;
+  --long | --full) FANFOLD_TIER=long ;; # --full is its former name
   --kafka) INTEROP_BROKER=kafka ;;
   --json) flags+=(-json) ;;
   --) shift && break ;;
-  *) echo "usage: run.sh [--quick|--full] [--kafka] [--json] [-- arguments of go test]" >&2 && exit 2 ;;
+  *) echo "usage: run.sh [--quick|--long] [--kafka] [--json] [-- arguments of go test]" >&2 && exit 2 ;;
   esac
   shift
 done
 if [ "$INTEROP_BROKER" = kafka ]; then bash setup.sh --kafka; else bash setup.sh; fi
 status=0
-go test "${flags[@]}" ./amqpdiff ./broker ./driver ./tree ./clients/... || status=1
+go test "${flags[@]}" ./amqpdiff ./broker ./driver ./group ./tree ./clients/... || status=1
 go test "${flags[@]}" ./groupdiff || status=1 # it builds Fanfold by itself
 # One package by itself prints as it goes.
 go test -v "${flags[@]}" "$@" . || status=1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the client programs need into the user's cache, with the languages' own package
-# managers, and builds the programs in .work. FANFOLD_TIER=long adds those of the full run.
+# managers, and builds the programs in .work. FANFOLD_TIER=long adds those of the long run.
 # --kafka adds the tools of Apache Kafka, the reference broker. What is there already stays.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -37,7 +37,7 @@ fi
 command -v jq >/dev/null || from_debian jq || missing+=(jq)
 if [ "${FANFOLD_TIER:-}" = long ]; then
   symfony=(php-cli php-amqp php-symfony-amqp-messenger php-symfony-messenger php-symfony-event-dispatcher php-symfony-dependency-injection)
-  php clients/amqp/php/messenger.php >/dev/null 2>&1 || from_debian "${symfony[@]}" || missing+=("${symfony[*]}, for the full run")
+  php clients/amqp/php/messenger.php >/dev/null 2>&1 || from_debian "${symfony[@]}" || missing+=("${symfony[*]}, for the long run")
 fi
 if [ ${#missing[@]} -gt 0 ]; then
   echo "interop/setup.sh: these are missing and must be installed first:" >&2

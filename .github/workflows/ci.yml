@@ -1,4 +1,4 @@
-# The steps of .ci/run, side by side, for each change.
+# The steps of the gate of .ci/run, side by side, for each change.
 name: ci
 
 on:
@@ -14,11 +14,11 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  short:
+  gate:
     strategy:
       fail-fast: false
       matrix:
-        step: [build, modules, lint, test, processes, race, interop, libraries, deploy]
+        step: [build, modules, lint, quick, test, processes, interop, libraries]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}

@@ -1,4 +1,4 @@
-# The long form of .ci/run, with new seeds each night.
+# The full run of .ci/run, and its long form with new seeds, each night.
 name: nightly
 
 on:
@@ -10,6 +10,15 @@ permissions:
   contents: read
 
 jobs:
+  full:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [build, modules, lint, quick, test, processes, race, interop, libraries, deploy]
+    uses: ./.github/workflows/step.yml
+    with:
+      step: ${{ matrix.step }}
+      form: full
   long:
     strategy:
       fail-fast: false
@@ -18,4 +27,4 @@ jobs:
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}
-      long: true
+      form: long

@@ -7,9 +7,9 @@ on:
       step:
         type: string
         required: true
-      long:
-        type: boolean
-        default: false
+      form: # full or long; empty for the gate
+        type: string
+        default: ""
 
 permissions:
   contents: read
@@ -18,7 +18,7 @@ jobs:
   run:
     # The image has a C compiler, JDKs, Maven, Python, Node.js, jq, Chrome and ShellCheck.
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.long && 360 || 60 }}
+    timeout-minutes: ${{ inputs.form == 'long' && 360 || 60 }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -31,7 +31,7 @@ jobs:
           check-latest: true
           cache: false # its one cache would serve only the step that ends first
       - uses: actions/cache@v5
-        if: ${{ !inputs.long }}
+        if: inputs.form == ''
         with:
           path: |
             ~/go/pkg/mod
@@ -39,13 +39,13 @@ jobs:
             ~/.cache/fanfold*
           key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**', 'sdk/*/package*.json', 'sdk/*/requirements*') }}
       - uses: mamba-org/setup-micromamba@v2
-        if: inputs.step == 'test' || inputs.step == 'processes' || inputs.step == 'deploy' || inputs.step == 'interop'
+        if: inputs.step == 'test' || inputs.step == 'processes' || inputs.step == 'deploy' || inputs.step == 'interop' || inputs.step == 'libraries'
       - run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer # for the tests of the outbox
         if: inputs.step == 'test' || inputs.step == 'processes' || inputs.step == 'libraries'
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 # the chart's pods run in user namespaces
-        if: inputs.long && inputs.step == 'deploy'
-      - run: bash .ci/run ${LONG:+long} "$STEP"
+        if: inputs.form == 'long' && inputs.step == 'deploy'
+      - run: bash .ci/run ${FORM:+"$FORM"} "$STEP"
         env:
-          LONG: ${{ inputs.long && 'yes' || '' }}
+          FORM: ${{ inputs.form }}
           STEP: ${{ inputs.step }}
           CHROMIUM: /usr/bin/google-chrome

@@ -48,7 +48,7 @@ func webCommand(t *testing.T, line, dir, address string) []string {
 	}
 	uwsgi, err := exec.LookPath("uwsgi")
 	if err != nil {
-		t.Skip("uwsgi is not in PATH; `bash .ci/run libraries` installs it, with a Python that has aiohttp")
+		t.Skip("uwsgi is not in PATH; `bash .ci/run full libraries` installs it, with a Python that has aiohttp")
 	}
 	// uWSGI takes the standard library of the first Python in PATH, which must be the one that it was built with.
 	argv = append([]string{"env", "PATH=" + filepath.Dir(uwsgi)}, argv...)

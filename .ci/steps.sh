@@ -59,30 +59,46 @@ go_test() {
   FANFOLD_TIER=$1 check follow go test -json -count=1 -timeout "$(by_form 30m 30m 4h)" "${@:2}"
 }
 
+# gate_packages STEP prints the packages that gate.txt lists for a step. It fails if there are none, or if any line
+# is malformed, because the gate would then pass with fewer tests.
+gate_packages() {
+  awk -v step="$1" '
+    /^#/ || NF == 0 { next }
+    NF != 3 || $1 !~ /^(processes|interop|libraries)$/ { wrong = "line " NR " must have a step (processes, interop or libraries), a package and one test" }
+    $1 == step && !seen[$2]++ { print $2; found = 1 }
+    END {
+      if (!wrong && !found) wrong = "no line has the step " step
+      if (wrong) { print ".ci/gate.txt: " wrong > "/dev/stderr"; exit 1 }
+    }' "$gate_list"
+}
+
 # gate_tests STEP PACKAGE prints the names that gate.txt lists for a package, as regular expressions.
 gate_tests() { awk -v step="$1" -v package="$2" '$1 == step && $2 == package { gsub(/\*/, ".*", $3); print $3 }' "$gate_list"; }
 
 # run_gate STEP TIER ARGUMENT... runs the tests that gate.txt lists for a step, one package at a time.
 run_gate() {
-  local package pattern name
-  for package in $(awk -v step="$1" '$1 == step && !seen[$2]++ { print $2 }' "$gate_list"); do
+  local listed package pattern path name
+  listed=$(gate_packages "$1")
+  for package in $listed; do
     # Go matches each level of a name separately, so TestA/b becomes ^TestA$/^b$.
-    pattern=$(gate_tests "$1" "$package" | sed 's|/|$/^|g; s|.*|^&$|' | paste -s -d '|')
+    pattern=$(gate_tests "$1" "$package" | sed 's|/|$/^|g; s|.*|^&$|' | paste -s -d '|' -)
     go_test "${@:2}" -run "$pattern" "$package"
-    gate_tests "$1" "$package" | while read -r name; do check has_result "$name"; done
+    path=$(go list -e "$package")
+    gate_tests "$1" "$package" | while read -r name; do check has_result "$path" "$name"; done
   done
 }
 
-# has_result TEST fails unless the test has ended in this step, because `go test -run` ignores an unknown name.
+# has_result IMPORT_PATH TEST fails unless the test has ended in this step, because `go test -run` ignores an unknown name.
 has_result() {
-  grep -qE "\"Test\":\"$1\"" "$step_dir/tests.json" ||
-    die "no test has ended that matches $1. If you have renamed it, change .ci/gate.txt"
+  grep -qE "\"Package\":\"$1\",\"Test\":\"$2\"" "$step_dir/tests.json" ||
+    die "no test that matches $2 has ended in $1. If you have renamed or moved it, change .ci/gate.txt"
 }
 
 # packages TEMPLATE prints what `go list` makes of the template for each package, as words for go_test.
 packages() { go list -e -tags "$all_tags" -f "$1" ./... | sed 's|^github.com/fanfold/fanfold|.|'; }
 
 # needs_tag TAG prints a pattern for the build constraints that require the tag. `ci || processes` requires neither.
+# TestBuildConstraintsOfTests refuses other forms.
 needs_tag() { echo "^//go:build (.*&& )?$1( &&.*)?\$"; }
 
 # tagged TAG prints the packages that have a file which requires the build tag.
@@ -187,19 +203,20 @@ step_test() {
 
 # process_tests PACKAGE prints a pattern for the tests in the package's files with the tag processes.
 process_tests() {
-  grep -lE "$(needs_tag processes)" "$1"/*_test.go | xargs sed -nE 's/^func ((Test|Fuzz|Example)[A-Za-z0-9_]*)\(.*/\1/p' | paste -s -d '|'
+  grep -lE "$(needs_tag processes)" "$1"/*_test.go | xargs sed -nE 's/^func ((Test|Fuzz|Example)[A-Za-z0-9_]*)\(.*/\1/p' | paste -s -d '|' -
 }
 
 # step_processes runs the tests that step_test leaves out: those that need the tag processes. It runs one package at a time.
 step_processes() {
-  local package
+  local package pattern
   install_servers
   if [ "$form" = gate ]; then
-    run_gate processes ci -tags processes
+    run_gate processes ci -tags "$all_tags"
     return
   fi
   for package in $(tagged processes); do
-    go_test "$(tier)" -tags processes -run "^($(process_tests "$package"))\$" "$package"
+    pattern=$(process_tests "$package")
+    go_test "$(tier)" -tags "$all_tags" -run "^($pattern)\$" "$package"
   done
 }
 
@@ -233,14 +250,14 @@ step_race() {
   with_race
   if [ "$form" != long ]; then
     go_test quick -race -cpu 1 -parallel 1 -tags ci,synctests -skip "$exhaustive_tests" "${race_packages[@]}"
-    go_test quick -race -tags processes,synctests -run '^TestKilled(Broker|Nodes)' ./cmd/fanfold
+    go_test quick -race -tags "$all_tags,synctests" -run '^TestKilled(Broker|Nodes)' ./cmd/fanfold
     return
   fi
   local others
   others=$(packages '{{.ImportPath}}' | grep -vx -e ./cmd/fanfold -e ./internal/testing/simtest)
   # shellcheck disable=SC2086 # one word for each package
   go_test ci -race -cpu 1 -parallel 1 -tags "$all_tags,synctests" $others
-  go_test quick -race -tags processes,synctests ./cmd/fanfold
+  go_test quick -race -tags "$all_tags,synctests" ./cmd/fanfold
 }
 
 # fuzz_targets prints the package and the name of each fuzz target of this run.

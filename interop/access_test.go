@@ -152,11 +152,11 @@ var people = map[string][]rule{
 
 // TestAccess sends each request as people with different rights, for a topic that exists and
 // for one that does not, to Fanfold and to Apache Kafka with the same rules. Both must refuse
-// and show the same. Like TestDifferential it needs Apache Kafka, and runs in full runs only. What
+// and show the same. Like TestDifferential it needs Apache Kafka, and runs in long runs only. What
 // Kafka answers is stored, so that the tests of package broker can do without it: see accessTable.
 func TestAccess(t *testing.T) {
 	if !suite.full {
-		t.Skip("compares with Apache Kafka: in full runs only (run.sh --full)")
+		t.Skip("compares with Apache Kafka: in long runs only (run.sh --long)")
 	}
 	p := startPairWith(t, withACLs)
 	p.area = "Access"

@@ -15,7 +15,7 @@ func amqpProgram(t *testing.T, venv, file string, b amqpBroker) []string {
 // TestRabbitmqadmin runs the tool that comes with RabbitMQ.
 func TestRabbitmqadmin(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	tool := inCache(t, "rabbitmq-4.2.5", "lib/rabbitmq/plugins/rabbitmq_management-4.2.5/priv/www/cli/rabbitmqadmin")
 	startProcess(t, "rabbitmqadmin", append(amqpProgram(t, "venv", "admin_tool.py", startAMQP(t)), tool)).checks(t)
@@ -24,7 +24,7 @@ func TestRabbitmqadmin(t *testing.T) {
 // TestAMQPLimits runs programs that need more than a limit's default.
 func TestAMQPLimits(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	with := func(t *testing.T, setting string) amqpBroker {
 		t.Helper()

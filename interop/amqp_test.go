@@ -36,7 +36,7 @@ func startRabbitMQ(t *testing.T) amqpBroker {
 	}
 	mapper := kind.Mapper(t.Context())
 	if err := mapper.Start(); err != nil {
-		t.Fatalf("%v; run.sh --full installs RabbitMQ", err)
+		t.Fatalf("%v; run.sh --long installs RabbitMQ", err)
 	}
 	t.Cleanup(func() { _ = mapper.Wait() }) // it says that it was killed
 	return amqpBroker{startOwn(t, kind).Addr, fmt.Sprint("127.0.0.1:", kind.Management)}
@@ -89,7 +89,7 @@ func TestAMQPJobs(t *testing.T) {
 // TestAMQPDifferential sends random sequences of methods to RabbitMQ and to Fanfold.
 func TestAMQPDifferential(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	brokers := amqpdiff.Brokers{RabbitMQ: startRabbitMQ(t).address, Fanfold: startAMQP(t).address}
 	result, err := brokers.Search(suite.seed, 500)

@@ -39,7 +39,7 @@ func startAWSBroker(t *testing.T, dir string, flags ...string) awsBroker {
 	return awsBroker{b, kind.Binary, "http://" + address}
 }
 
-// inCache is a folder that setup.sh fills for the full run.
+// inCache is a folder that setup.sh fills for the long run.
 func inCache(t *testing.T, parts ...string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -125,7 +125,7 @@ func TestBoto3Signed(t *testing.T) {
 // TestAWSPrograms runs the other SDKs and tools. All but Celery, whose URL has a dummy key, sign with a real one.
 func TestAWSPrograms(t *testing.T) {
 	if !suite.full {
-		t.Skip("in full runs only (run.sh --full)")
+		t.Skip("in long runs only (run.sh --long)")
 	}
 	home, err := jdk()
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 // than a transaction may take. Each record is copied once, and in order.
 func TestCrashingCopiers(t *testing.T) {
 	if !suite.full {
-		t.Skip("in full runs only (run.sh --full)")
+		t.Skip("in long runs only (run.sh --long)")
 	}
 	const partitions, rounds, atOnce = 4, 9, 400
 	nodes := startNodes(t, 3, map[string]string{

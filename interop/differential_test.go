@@ -57,11 +57,11 @@ var areas = []struct {
 // fails the test. Answers of reads that differ are asked for again for a while:
 // Apache Kafka's brokers learn of changes a moment after they were answered.
 //
-// It runs in full runs only (FANFOLD_TIER=long), and needs Apache Kafka,
+// It runs in long runs only (FANFOLD_TIER=long), and needs Apache Kafka,
 // which setup.sh --kafka fetches with Maven.
 func TestDifferential(t *testing.T) {
 	if !suite.full {
-		t.Skip("compares with Apache Kafka: in full runs only (run.sh --full)")
+		t.Skip("compares with Apache Kafka: in long runs only (run.sh --long)")
 	}
 	p := startPair(t)
 	for _, area := range areas {

@@ -55,7 +55,7 @@ func awaitExport(t *testing.T, b *broker.Broker, flags []string, texts ...string
 
 func TestExportOfKafka(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	kafka, err := referenceKind()
 	if err != nil {

@@ -38,7 +38,7 @@ func flinkCopy(t *testing.T, b *broker.Broker, from, to, state, naming string) *
 // records get each record once.
 func TestFlink(t *testing.T) {
 	if !suite.full {
-		t.Skip("in full runs only (run.sh --full)")
+		t.Skip("in long runs only (run.sh --long)")
 	}
 	for _, naming := range []string{"INCREMENTING", "POOLING"} {
 		t.Run(naming, func(t *testing.T) { copyWithFlink(t, naming) })

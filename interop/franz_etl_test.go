@@ -12,7 +12,7 @@ import (
 // in the middle of one, and every record must arrive exactly once.
 func TestFranzETL(t *testing.T) {
 	if !suite.full {
-		t.Skip("in full runs only (run.sh --full)")
+		t.Skip("in long runs only (run.sh --long)")
 	}
 	var seeds []string
 	for _, b := range startNodes(t, 3, withoutDelay) {

@@ -85,7 +85,7 @@ func toolsWith(t *testing.T, settings map[string]string) *kafkaTools {
 func toolsAlone(t *testing.T) *kafkaTools {
 	t.Helper()
 	if !suite.full {
-		t.Skip("needs Apache Kafka's tools: in full runs only (run.sh --full)")
+		t.Skip("needs Apache Kafka's tools: in long runs only (run.sh --long)")
 	}
 	kafka, err := referenceKind()
 	if err != nil {

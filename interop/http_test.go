@@ -118,7 +118,7 @@ func TestHTTPManual(t *testing.T) {
 // and compare the answers with it.
 func TestHTTPDocument(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	address, dir := httpBroker(t), t.TempDir()
 	callHTTP(t, "PUT", "http://"+address+"/v1/queues/emails", "")

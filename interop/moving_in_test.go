@@ -63,7 +63,7 @@ status.storage.replication.factor = 3
 // A group that had finished goes on with the first new record, and one that was behind skips none.
 func TestMirrorMaker(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	kafka, err := referenceKind()
 	if err != nil {
@@ -257,7 +257,7 @@ func ordersRead(t *testing.T, b *broker.Broker, group string, end int) (numbers 
 // TestMovingFromSQS runs the program of docs/guides/moving-in.md. A second Fanfold stands in for SQS.
 func TestMovingFromSQS(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	old, moved := startAWSBroker(t, t.TempDir()), startAWSBroker(t, t.TempDir())
 	program := printedBlock(t, "python", "http://localhost:9324", moved.endpoint)

@@ -13,7 +13,7 @@ import (
 // published only as an image and as source, so clients/python/registry.py stands in for it.
 func TestSchemaRegistryRecipe(t *testing.T) {
 	if !suite.full {
-		t.Skip("belongs to the full run")
+		t.Skip("belongs to the long run")
 	}
 	bin, err := fanfoldBinary()
 	if err != nil {

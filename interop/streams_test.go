@@ -201,7 +201,7 @@ func TestStreams(t *testing.T) {
 // in turn, and the tasks move between the instances.
 func TestStreamsCluster(t *testing.T) {
 	if !suite.full {
-		t.Skip("in full runs only (run.sh --full)")
+		t.Skip("in long runs only (run.sh --long)")
 	}
 	nodes := startNodes(t, 3, nil)
 	const lines = 5000

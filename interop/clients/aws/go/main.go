@@ -1,5 +1,5 @@
 // Command go publishes to a FIFO topic with AWS's SDK for Go, and works off the subscribed queue. It is a
-// module of its own, so that only the full run compiles the SDK.
+// module of its own, so that only the long run compiles the SDK.
 package main
 
 import (

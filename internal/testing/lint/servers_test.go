@@ -37,7 +37,7 @@ func TestQuickTierLinksTheServerTwice(t *testing.T) {
 		"internal/testing/smoke",
 	}
 	if got := linkingTheServer(t, ""); !slices.Equal(got, want) {
-		t.Errorf("the quick tier links the server in:\n%q\nwant:\n%q\nGive a new test file the //go:build line that the others in its package have.", got, want)
+		t.Errorf("the quick tier links the server in:\n%q\nwant:\n%q\nStart a new test file in these packages with: //go:build ci", got, want)
 	}
 }
 

@@ -2,5 +2,5 @@
 // RabbitMQ's management API, pushed jobs or the console, or through several protocols at once. A file's
 // name begins with its subject. Each test has a node or a simulated cluster of its own.
 //
-// Run them with `go test -tags ci`.
+// Run them with `FANFOLD_TIER=ci go test -tags ci`.
 package gateways

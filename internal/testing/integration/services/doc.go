@@ -2,5 +2,5 @@
 // test what it does for all protocols: queues, schedules, backups and tiered storage. A file's name
 // begins with its subject.
 //
-// Run them with `go test -tags ci`.
+// Run them with `FANFOLD_TIER=ci go test -tags ci`.
 package services

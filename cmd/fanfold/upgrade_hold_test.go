@@ -21,7 +21,19 @@ import (
 func TestGoingBackWhileHeld(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds the last release")
-	upgradeWithQueues(t, upgrade{release: proctest.LastRelease, level: proctest.LastReleaseLevel, hold: (*level10Load).tryAndGoBack})
+	goBackWhileHeld(t, proctest.LastRelease, proctest.LastReleaseLevel)
+}
+
+// TestGoingBackSkipsARelease does the same for a cluster that is upgraded straight from 0.5.
+func TestGoingBackSkipsARelease(t *testing.T) {
+	t.Parallel()
+	longtest.FromCI(t, "it builds an old release")
+	goBackWhileHeld(t, proctest.MirrorsRelease, proctest.MirrorsReleaseLevel)
+}
+
+func goBackWhileHeld(t *testing.T, release string, level int) {
+	hold := func(l *level10Load, awaitProgress func(when string)) { l.tryAndGoBack(release, level, awaitProgress) }
+	upgradeWithQueues(t, upgrade{release: release, level: level, hold: hold})
 }
 
 // TestUpgradeOfAHeldCluster upgrades a cluster of the last release whose own upgrade from 0.5 was never finalized.
@@ -63,7 +75,7 @@ func (l *level10Load) tryTwoReleasesAndGoBack(awaitProgress func(when string)) {
 }
 
 // tryAndGoBack upgrades all nodes while one of them holds the level, and then takes all of them back.
-func (l *level10Load) tryAndGoBack(awaitProgress func(when string)) {
+func (l *level10Load) tryAndGoBack(release string, level int, awaitProgress func(when string)) {
 	f, t := l.fleet, l.t
 	holder, released := f.node(2), f.node(2).via
 	withoutHold := holder.args
@@ -78,9 +90,9 @@ func (l *level10Load) tryAndGoBack(awaitProgress func(when string)) {
 		}
 	})
 	awaitProgress("while the level is held")
-	l.awaitPendingFinalization(proctest.LastReleaseLevel, node.FeatureLevel)
+	l.awaitPendingFinalization(level, node.FeatureLevel)
 	l.backups.take()
-	verify := exec.CommandContext(t.Context(), proctest.ReleaseBinary(t, proctest.LastRelease), "backup", "verify", l.backups.dir)
+	verify := exec.CommandContext(t.Context(), proctest.ReleaseBinary(t, release), "backup", "verify", l.backups.dir)
 	if out, err := verify.CombinedOutput(); err != nil {
 		t.Errorf("the release verifies a backup of the held cluster: %v: %s", err, out)
 	}

@@ -29,7 +29,7 @@ type upgrade struct {
 	level   int    // its feature level
 	rolling bool   // the nodes are upgraded one by one; otherwise all restart together, unless there is a hold
 
-	// hold, if set, runs before the upgrade. It must leave the nodes on the last release, with the level held.
+	// hold, if set, runs before the upgrade. It must leave the nodes on a release, with the level held.
 	// The operator then finalizes in the end.
 	hold func(l *level10Load, awaitProgress func(when string))
 }

@@ -137,7 +137,7 @@ func (c *cluster) needExports(ctx context.Context) error {
 	if keeps, err := c.keepsExports(ctx); keeps || err != nil {
 		return err
 	}
-	return &codeError{kerr.UnsupportedVersion, "this cluster stores them only after its upgrade to 0.6 is finished"}
+	return &codeError{kerr.UnsupportedVersion, "this cluster stores them only after its upgrade is finished"}
 }
 
 func (c *cluster) callExport(ctx context.Context, call mirrorwire.Call) (*mirrorwire.ExportPart, error) {

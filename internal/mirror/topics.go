@@ -312,7 +312,7 @@ func (m *Mirror) addAncestries(ctx context.Context, f *topicSet, changes []mirro
 		if a.KeepsAncestry {
 			change.SourceAncestry = ancestry
 		} else {
-			m.logOnce("%s: jobs from before its promotion at the source get new ids here, unless you upgrade this cluster to 0.6 before you mirror it", change.Topic)
+			m.logOnce("%s: jobs from before its promotion at the source get new ids here, unless you finish the upgrade of this cluster before you mirror it", change.Topic)
 		}
 	}
 	return nil

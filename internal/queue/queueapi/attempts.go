@@ -50,7 +50,7 @@ func (s *Service) AbandonTake(ctx context.Context, c Caller, q Queue, id lease.T
 		return err
 	}
 	if !s.RecordsAttempts() {
-		return errorf(Conflict, "abandoning a take needs feature level %d; finish the upgrade to Fanfold 0.6; until then, "+
+		return errorf(Conflict, "abandoning a take needs feature level %d; finish the upgrade of this cluster; until then, "+
 			"the jobs are redelivered after their visibility timeout", queue.AttemptsLevel)
 	}
 	return classify(inner(s).Leases.AbandonTake(ctx, from, id), Unavailable)

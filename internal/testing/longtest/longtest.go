@@ -3,7 +3,8 @@
 // FANFOLD_TIER chooses one of three tiers. quick is the default, for `go test ./...`. ci is what each
 // change must pass, and long takes hours. Each tier does all that the one before it does.
 //
-// A skipped test is still compiled and linked. So the tests that link the whole server also have the build tag ci.
+// A skipped test is still compiled and linked. So the tests that link most of the server, or simulate
+// clusters, also have the build tag ci.
 //
 // Each test has the same seed every time, unless FANFOLD_SEED sets another one.
 package longtest

@@ -46,6 +46,32 @@ type testBroker struct {
 	node    *Node
 	addr    string
 	metrics *prometheus.Registry // of the server
+	log     *recordedLog         // of the node; only startBroker sets it
+}
+
+// recordedLog keeps what a running node logs.
+type recordedLog struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (l *recordedLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text = append(l.text, b...)
+	return len(b), nil
+}
+
+func (l *recordedLog) Reset() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text = nil
+}
+
+func (l *recordedLog) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return string(l.text)
 }
 
 // startBroker serves the data directory on loopback.
@@ -56,13 +82,14 @@ func startBroker(t *testing.T, dir string, static map[string]string) *testBroker
 	must(t, err)
 	s, err := ListenKafka(t.Context(), l, metrics)
 	must(t, err)
+	recorded := &recordedLog{}
 	n, err := Open(t.Context(), Options{
-		DataDir: dir, NodeID: 1, Version: "test", Static: static, Logger: slog.New(slog.DiscardHandler),
+		DataDir: dir, NodeID: 1, Version: "test", Static: static, Logger: slog.New(slog.NewTextHandler(recorded, nil)),
 		Listeners: advertised(l),
 	})
 	must(t, err)
 	s.Serve(n)
-	return &testBroker{s, n, l.Addr().String(), metrics}
+	return &testBroker{s, n, l.Addr().String(), metrics, recorded}
 }
 
 func advertised(l net.Listener) []cluster.Listener {
@@ -217,7 +244,7 @@ func (c *testCluster) tryStart(ctx context.Context, id int32) error {
 	s.Serve(n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.nodes[id] = &testBroker{s, n, c.kafka[id], metrics}
+	c.nodes[id] = &testBroker{server: s, node: n, addr: c.kafka[id], metrics: metrics}
 	return nil
 }
 

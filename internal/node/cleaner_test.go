@@ -169,8 +169,8 @@ func TestCleanerChooses(t *testing.T) {
 	defer cancel()
 	b := startBroker(t, t.TempDir(), map[string]string{"log.cleaner.enable": "false"})
 	defer b.stop(t)
-	var said bytes.Buffer
-	b.node.opts.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	said := b.log
+	said.Reset()
 	c := b.client(t)
 	defer c.Close()
 	fill := func(topic string, records int) {
@@ -220,7 +220,7 @@ func TestCleanerChooses(t *testing.T) {
 	}
 	n.cleanNext(ctx, s)
 	if !strings.Contains(said.String(), "damaged") || !strings.Contains(said.String(), filepath.Dir(damaged)) {
-		t.Errorf("the damage of %s is not named: %q", damaged, &said)
+		t.Errorf("the damage of %s is not named: %q", damaged, said)
 	}
 	if got := chosen(); got != "dirty" {
 		t.Errorf("%s is chosen while what is damaged rests", got)

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,13 +29,13 @@ func TestScrubberFindsAFlippedBit(t *testing.T) {
 	for i := range 100 {
 		must(t, c.ProduceSync(ctx, &kgo.Record{Topic: "scrubbed", Value: []byte(fmt.Sprint(i))}).FirstErr())
 	}
-	var said bytes.Buffer
-	b.node.opts.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	said := b.log
+	said.Reset()
 	scrub := func() { b.node.eachReplica(func(r *localReplica) { b.node.scrub(ctx, r, 1<<40) }) }
 
 	scrub()
-	if said.Len() > 0 {
-		t.Fatalf("a sound log is called damaged: %s", &said)
+	if said.String() != "" {
+		t.Fatalf("a sound log is called damaged: %s", said)
 	}
 	file := flipInSegment(t, b.node.opts.DataDir)
 	scrub()

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"encoding/binary"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,11 +14,9 @@ import (
 // acknowledgement converts an acknowledgement of a request. The text says what is wrong
 // with it, and is empty if nothing is.
 func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Acknowledgement, string) {
-	a := share.Acknowledgement{First: first, Last: last, Types: make([]share.Type, len(types))}
-	for i, t := range types {
-		a.Types[i] = share.Type(t)
-	}
+	a := share.Acknowledgement{First: first, Last: last, Verdicts: make([]share.Verdict, len(types))}
 	wrong := ""
+	var flags ackFlags
 	tags.Each(func(tag uint32, value []byte) {
 		switch tag {
 		case queuewire.TagDelay:
@@ -34,12 +31,13 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 			_, n := binary.Uvarint(value) // the schema has checked this already
 			a.Options.Reason = queuewire.ClipReason(string(value[n:]))
 		case queuewire.TagNotStarted:
-			a.Options.NotStarted = true
+			flags.notStarted = true
 		case queuewire.TagInterrupted:
-			a.Options.ShuttingDown = slices.Contains(a.Types, share.Renew)
-			a.Options.Interrupted = !a.Options.ShuttingDown
+			flags.interrupted = true
 		case queuewire.TagAlone:
-			a.Options.Alone = true
+			flags.alone = true
+		case queuewire.TagNotAlone:
+			flags.notAlone = true
 		case queuewire.TagError:
 			a.Options.Error, _, _ = queuewire.CutError(value) // the schema has checked this already
 		case queuewire.TagRan:
@@ -54,7 +52,38 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 			}
 		}
 	})
+	for i, t := range types {
+		a.Verdicts[i] = flags.verdict(t)
+	}
 	return a, wrong
+}
+
+// ackFlags are the tagged fields of an acknowledgement that refine the meaning of its types.
+type ackFlags struct{ notStarted, interrupted, alone, notAlone bool }
+
+// verdict translates an acknowledgement type of Kafka's protocol.
+func (f ackFlags) verdict(ackType int8) share.Verdict {
+	switch v := share.Verdict(ackType); {
+	case ackType == queuewire.AcceptIn:
+		return share.AckIn
+	case ackType == queuewire.Snooze && f.notStarted:
+		return share.Skip
+	case ackType == queuewire.Snooze:
+		return share.Snooze
+	case v == share.Release && f.interrupted:
+		return share.Interrupt
+	case v == share.Release && f.notStarted:
+		return share.Return
+	case v == share.Extend && f.interrupted:
+		return share.ExtendInShutdown
+	case v == share.Extend && f.notAlone:
+		return share.ExtendNotAlone
+	case v == share.Extend && f.alone:
+		return share.ExtendAlone
+	case v >= share.Gap && v <= share.Extend:
+		return v
+	}
+	return share.Unknown
 }
 
 // asDuration reads milliseconds. 0 becomes [share.None]. It returns false if they are out

@@ -37,8 +37,8 @@ func checkRenew(acks []share.Acknowledgement, allowed bool) string {
 		return ""
 	}
 	for _, a := range acks {
-		for _, t := range a.Types {
-			if t == share.Renew {
+		for _, t := range a.Verdicts {
+			if t.Extends() {
 				return "locks are renewed only by requests of version 2 that say so (IsRenewAck)"
 			}
 		}

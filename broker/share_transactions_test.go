@@ -129,7 +129,7 @@ func TestAcceptedTooLate(t *testing.T) {
 		t.Fatalf("a has %v", got)
 	}
 	key := share.Key{Group: "workers", Topic: topic.ID}
-	late := share.Acknowledgement{Types: []share.Type{share.AcceptIn}, Options: share.Options{Transaction: share.Transaction{ID: p.id, Producer: p.producer, Epoch: p.epoch}}}
+	late := share.Acknowledgement{Verdicts: []share.Verdict{share.AckIn}, Options: share.Options{Transaction: share.Transaction{ID: p.id, Producer: p.producer, Epoch: p.epoch}}}
 	wantCode(t, "abort", p.end(false), nil)
 	stored := make(chan error, 1)
 	s.queues.Hub.Find(key).Acknowledge("a", []share.Acknowledgement{late}, func(err error) { stored <- err })

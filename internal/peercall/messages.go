@@ -365,13 +365,14 @@ type SettleRequest struct {
 	HasError     bool // Jobs begins with a queuewire.JobError; only from feature level 13 on
 	Fingerprints bool // then come those of the receipts
 	NotStarted   bool
-	Deliveries   int16 // of the receipts; only with Exact
+	Deliveries   int16 // of the receipts; only with Exact or Late
 	TimeMillis   int64
 	Jobs         []byte // the offsets and the reason, as package lease encodes them
 }
 
 func (q SettleRequest) pack() frame {
-	number := int64(q.Verdict) | when(q.Exact, settleExact|int64(q.Deliveries)<<16) | when(q.Late, settleLate) | when(q.Fingerprints, settleFingerprints)
+	number := int64(q.Verdict) | when(q.Exact, settleExact) | when(q.Late, settleLate) | when(q.Fingerprints, settleFingerprints)
+	number |= when(q.Exact || q.Late, int64(q.Deliveries)<<16)
 	number |= when(q.HasError, settleError) | when(q.NotStarted, settleNotStarted)
 	return frame{key: q.Key, offset: q.Lease, number: number, millis: q.TimeMillis, body: q.Jobs}
 }

@@ -21,6 +21,13 @@ func recordsAttempts(image *cluster.Image) bool { return image.FeatureLevel() >=
 // RecordsAttempts reports whether the cluster has reached AttemptsLevel.
 func (s *Service) RecordsAttempts() bool { return recordsAttempts(s.node.Image()) }
 
+// NotAloneLevel is the feature level from which a node may send share.ExtendNotAlone to a leader. Release 0.6 would take
+// that verdict for the return of a job that has not started.
+const NotAloneLevel = 14
+
+// WithdrawsAlone reports whether the cluster has reached NotAloneLevel.
+func (s *Service) WithdrawsAlone() bool { return s.node.Image().FeatureLevel() >= NotAloneLevel }
+
 // historiesTogether keeps a call below 1 MiB.
 const historiesTogether = 250
 

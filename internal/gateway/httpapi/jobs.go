@@ -231,6 +231,7 @@ func (r *request) extend() error {
 		Visibility   *string `json:"visibility"`
 		Started      bool    `json:"started"`
 		Alone        bool    `json:"alone"`
+		NotAlone     bool    `json:"not_alone"`
 		ShuttingDown bool    `json:"shutting_down"`
 	}
 	if err := r.decode(&body); err != nil {
@@ -240,6 +241,10 @@ func (r *request) extend() error {
 	switch {
 	case (body.Started || body.Alone) && body.ShuttingDown:
 		r.fail("a worker that shuts down starts no job: leave out started and alone, or nack the job with not_started")
+	case body.NotAlone && (body.Alone || body.ShuttingDown):
+		r.fail("not_alone withdraws an earlier alone, so that other jobs can start: leave out alone and shutting_down")
+	case body.NotAlone:
+		o.Verdict = queueapi.ExtendNotAlone
 	case body.Alone:
 		o.Verdict = queueapi.ExtendAlone
 	case body.Started:

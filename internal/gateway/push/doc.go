@@ -5,7 +5,6 @@
 // decides which jobs are posted while others fail.
 //
 // A Pusher has one goroutine, and two for each queue that it serves on this node. A Worker has one for each request, with
-// a claim on queueapi.Memory, one for each batch of jobs that it gives back, and one for each locked job whose request was cut
-// off (locked_slots.go). What they know of an endpoint is only in memory, except for 410 (gone.go): the next node
-// finds it out with its first requests.
+// a claim on queueapi.Memory, and one for each batch of jobs that it gives back. What they know of an endpoint is only in
+// memory, except for 410 (gone.go): the next node finds it out with its first requests.
 package push

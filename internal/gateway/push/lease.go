@@ -13,13 +13,14 @@ import (
 )
 
 // Most handlers keep running when their request is cut off, so a job is locked for the full push timeout as soon
-// as it is taken. Even if this node fails, the job blocks its key and counts against the concurrency limit until
-// that time is over.
+// as it is taken. Even if this node fails, the job blocks its key until that time is over. It counts against the queue's
+// concurrency limit only until share.CutOffAfter has passed without an extension.
 
 const (
 	// leaseMargin is added to a lease to cover sending the job and settling it.
 	leaseMargin = 10 * time.Second
-	// checkEvery is how often a long request asks whether its job was cancelled.
+	// checkEvery is how often a long request extends its job. That shows the leader that the request is still open, and
+	// finds out whether the job was cancelled.
 	checkEvery = 5 * time.Second
 	// timeoutWithoutRenewal caps the push timeout in a queue that does not allow lock renewal.
 	timeoutWithoutRenewal = 20 * time.Second
@@ -65,7 +66,6 @@ func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request
 	if limits.maxRunning > 0 { // a lock that outlasts the maximum running time would count as an attempt
 		abandonUntil = began.Add(min(limits.lease(), limits.maxRunning-settleTimeout))
 	}
-	place := flow.Place{Partition: j.Partition, Offset: j.Offset}
 	held, stopChecks := w.watch(posting, receipts, leaseEnd)
 	running, stopClock := limits.endAtMaxRunning(held)
 	result := w.Post(running, &j.Job, limits.timeout)
@@ -79,7 +79,7 @@ func (w *Worker) work(posting context.Context, j *heldJob, request *flow.Request
 		result.Outcome = queueapi.Outcome{Verdict: queueapi.Release, Reason: queuewire.RanTooLong} // result.Kind decides whether this counts as an attempt
 	case cause != nil && result.Verdict != queueapi.Ack && result.Kind != flow.Refused:
 		w.finish(posting, receipts, queueapi.Outcome{Verdict: queueapi.Abandon, Time: lockUntil(abandonUntil)}, limits)
-		w.keepSlotWhileLocked(posting, request, place, leaseEnd)
+		w.end(request, Result{Kind: flow.CutOff})
 		return
 	}
 	maxRunning := w.limits().maxRunning // it may have changed

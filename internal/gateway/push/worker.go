@@ -85,7 +85,6 @@ func NewWorker(cfg WorkerConfig) *Worker {
 func (w *Worker) Run(taking, posting context.Context) {
 	defer w.tasks.Wait()
 	w.Queues.AwaitResume(taking)
-	w.occupyLockedSlots(taking)
 	for failures := 0; taking.Err() == nil; {
 		room, look, pause := w.nextTake()
 		if room == 0 && !look {
@@ -93,7 +92,7 @@ func (w *Worker) Run(taking, posting context.Context) {
 			continue
 		}
 		limits := w.limits()
-		take := queueapi.Take{Max: room, Wait: queueapi.MaxWait, Visibility: limits.lease(), Insist: true}
+		take := queueapi.Take{Max: room, Wait: queueapi.MaxWait, Visibility: limits.lease(), Insist: true, Pushes: true}
 		var jobs []heldJob
 		var err error
 		looked := false
@@ -237,9 +236,13 @@ func outcomeOf(w flow.Wait) queueapi.Outcome {
 
 // skipOutcome is outcomeOf for jobs that were not posted.
 func skipOutcome(w flow.Wait) queueapi.Outcome {
-	o := outcomeOf(w)
-	o.NotStarted = true
-	return o
+	switch {
+	case w.Delay == 0:
+		return queueapi.Outcome{Verdict: queueapi.Return}
+	case w.Behind:
+		return queueapi.Outcome{Verdict: queueapi.Skip, Time: w.Delay}
+	}
+	return queueapi.Outcome{Verdict: queueapi.SkipInPlace, Time: w.Delay}
 }
 
 // resetFailures clears the flow's failures and pauses. It does not change the delays stored in the queue.

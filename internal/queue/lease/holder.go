@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
@@ -30,7 +31,7 @@ type Place struct {
 // Settlement is a verdict about one job of a Holder. A Release has the group's backoff.
 type Settlement struct {
 	Place
-	Verdict Verdict
+	Verdict share.Verdict
 }
 
 // Demand is what a round asks for.

@@ -71,9 +71,8 @@ func acknowledgementsOf(settlements []Settlement, lock time.Duration) (acks []sh
 		if s.Verdict.Extends() {
 			o.Time = lock
 		}
-		t, options := o.acknowledgement()
-		acks = append(acks, share.Acknowledgement{First: s.Offset, Last: s.Offset, Types: []share.Type{t}, Options: options})
-		releases = releases || t == share.Release
+		acks = append(acks, share.Acknowledgement{First: s.Offset, Last: s.Offset, Verdicts: []share.Verdict{s.Verdict}, Options: o.options()})
+		releases = releases || s.Verdict.Releases()
 	}
 	return acks, releases
 }

@@ -187,7 +187,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 		if fetch.Limits.Looks || err != nil || !p.TooLate(&taken) {
 			return a.body, len(a.offsets), err
 		}
-		if _, err := p.Settle(ctx, member, a.offsets, nil, share.Release, share.Options{NotStarted: true}, share.Terms{}); err != nil {
+		if _, err := p.Settle(ctx, member, a.offsets, nil, share.Return, share.Options{}, share.Terms{}); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -195,7 +195,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 
 // settleHere returns the share.Standing of the lease for each offset of the request.
 func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) (_ []byte, err error) {
-	o := Outcome{Verdict: Verdict(req.Verdict), Time: time.Duration(req.TimeMillis) * time.Millisecond, NotStarted: req.NotStarted}
+	o := Outcome{Verdict: decodeVerdict(req.Verdict, req.NotStarted), Time: units.Millis(req.TimeMillis)}
 	if req.HasError {
 		var ok bool
 		if o.Error, req.Jobs, ok = queuewire.CutError(req.Jobs); !ok {
@@ -216,9 +216,9 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 		return nil, peercall.ErrMalformed
 	}
 	switch {
-	case o.Verdict == endWaits:
+	case req.Verdict == endWaits:
 		return nil, p.EndWaits(ctx)
-	case o.Verdict == abandonTake:
+	case req.Verdict == abandonTake:
 		if err := p.AbandonTake(ctx, uint64(req.Lease)); err != nil {
 			return nil, err
 		}
@@ -227,12 +227,8 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 		return nil, p.ReturnLease(ctx, memberOf(req.Lease))
 	}
 	o.Reason = reason
-	t, options := o.acknowledgement()
-	var terms share.Terms
-	if req.Exact {
-		terms = share.Terms{Deliveries: req.Deliveries, Late: req.Late, Longest: queuewire.MaxLock}
-	}
-	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, fingerprints, t, options, terms)
+	terms := share.Terms{Deliveries: req.Deliveries, Exact: req.Exact, Late: req.Late}
+	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, fingerprints, o.Verdict, o.options(), terms)
 	if err != nil {
 		return nil, err
 	}

@@ -3,9 +3,7 @@ package lease
 import (
 	"math/rand/v2"
 	"strconv"
-	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
@@ -28,10 +26,6 @@ func (m Mark) newLease() int64 { return int64(m)<<randomBits | rand.Int64N(1<<ra
 
 // MarkOf returns the mark in the name that a lease has in its share partition.
 func MarkOf(member string) (_ Mark, isLease bool) {
-	text, isLease := strings.CutPrefix(member, queuewire.LeasePrefix)
-	if !isLease {
-		return 0, false
-	}
-	lease, err := strconv.ParseUint(text, 36, 64)
-	return Mark(lease >> randomBits), err == nil
+	number, isLease := share.LeaseNumber(member)
+	return Mark(number &^ share.PushLease >> randomBits), isLease
 }

@@ -224,11 +224,11 @@ func (a *takeAnswer) failBatch(h *record.Header, why error) {
 // returnRest gives back the jobs that are not in body, without decoding them.
 func (a *takeAnswer) returnRest() {
 	for _, offset := range slices.Sorted(maps.Keys(a.deliveries)) {
-		a.leaveOut(offset, share.Release, share.Options{NotStarted: true})
+		a.leaveOut(offset, share.Return, share.Options{})
 	}
 }
 
-func (a *takeAnswer) leaveOut(offset int64, t share.Type, o share.Options) {
+func (a *takeAnswer) leaveOut(offset int64, t share.Verdict, o share.Options) {
 	delete(a.deliveries, offset)
-	a.others = append(a.others, share.Acknowledgement{First: offset, Last: offset, Types: []share.Type{t}, Options: o})
+	a.others = append(a.others, share.Acknowledgement{First: offset, Last: offset, Verdicts: []share.Verdict{t}, Options: o})
 }

@@ -15,56 +15,18 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Verdict is what a caller does with a job that it has. The numbers are sent between nodes.
-type Verdict int8
-
-// The verdicts.
+// These numbers take the place of a verdict in a request without jobs.
 const (
-	Ack     Verdict = 1 // the job is done
-	Release Verdict = 2 // it has failed, and is delivered again
-	Reject  Verdict = 3 // it cannot be done, and becomes a dead letter
-	Extend  Verdict = 4 // the lease lasts longer
-	Return  Verdict = 5 // the work has not begun, so the delivery does not count
-
-	Snooze Verdict = 7 // it comes again after a time, and the delivery does not count
-	// ExtendStarted is an Extend that reports the start of the work on a Holder's job, or on a suspect of a crash.
-	// The running time of such a job counts from the first one.
-	ExtendStarted Verdict = 8
-
-	// These are for the jobs of a worker that stops in an orderly way.
-	// The delivery counts only for share.MaxInterruptions.
-	Interrupt Verdict = 10 // it has probably run, so it waits as after a failure
-	HandBack  Verdict = 11 // it is ready at once
-	Abandon   Verdict = 12 // it may still run, so it stays locked for a time
-
-	Postpone    Verdict = 13 // a Snooze after which the job has its old place in the queue
-	endWaits    Verdict = 14 // for no job: see EndWaits
-	abandonTake Verdict = 15 // for the jobs of a take, whose id is sent in place of the lease: see AbandonTake
-
-	// ExtendInShutdown is an Extend after which the loss of the worker is an interruption. Release 0.5 does not know it.
-	ExtendInShutdown Verdict = 16
-	// ExtendAlone is an ExtendStarted of a worker that has no other job. Release 0.5 does not know it either.
-	ExtendAlone Verdict = 17
-	// These count like a Release, and differ from it only in the history. Release 0.5 does not know them.
-	WorkerLeft Verdict = 18 // in an orderly way
-	WorkerLost Verdict = 19
-
-	// Excuse is a Snooze that does not count even after the queue's maximum running time. Only the broker's own pusher
-	// uses it, for a timeout that may be an outage. An earlier release takes it for a Return, which does not count either.
-	Excuse Verdict = 20
+	endWaits    = 14 // see EndWaits
+	abandonTake = 15 // for the jobs of a take, whose id is sent in place of the lease: see AbandonTake
 )
-
-// Extends reports whether the caller keeps the job.
-func (v Verdict) Extends() bool {
-	return v == Extend || v == ExtendStarted || v == ExtendInShutdown || v == ExtendAlone
-}
 
 // NoDelay, as the Time of a Release, makes the job ready at once.
 const NoDelay = -time.Millisecond
 
 // Outcome is a verdict with its arguments.
 type Outcome struct {
-	Verdict Verdict
+	Verdict share.Verdict
 	// Time is the delay of a Release or a Snooze, or how long the lease lasts after an Extend. 0 means the group's
 	// backoff or lock duration.
 	Time time.Duration
@@ -72,51 +34,27 @@ type Outcome struct {
 	Reason string
 	// Error has the details for the job's history. It must be clipped, and empty while a leader may run release 0.5.
 	Error queuewire.JobError
-	// NotStarted keeps a Snooze or Postpone out of the history, because the job has not run.
-	NotStarted bool
 	// Exact makes a receipt count only for its own delivery, limits a lease to 12 hours in all, and tells
 	// [ErrFinished] from [ErrEnded].
 	Exact bool
-	// Late, with Exact, lets a receipt count after its time, as long as nobody else has the job. If the job was
-	// delivered again, an Extend can only hide it for longer, and a Release without delay does nothing. Late has no
-	// effect in a queue with order by key, or on another job that has got the receipt's offset after a restore.
+	// Late lets a receipt count after its time, as long as nobody else has the job. Every Ack is treated so. Other verdicts
+	// need Exact too. If the job was delivered again, an Extend can only hide it for longer, and a Release without delay does
+	// nothing. Late has no effect in a queue with order by key, or on another job that has got the receipt's offset after a restore.
 	Late bool
 }
 
-func (o Outcome) acknowledgement() (share.Type, share.Options) {
+// options returns the arguments of the outcome's verdict.
+func (o Outcome) options() share.Options {
 	if o.Time < 0 {
 		o.Time = share.None
 	}
-	switch o.Verdict {
-	case Ack:
-		return share.Accept, share.Options{}
-	case Release:
-		return share.Release, share.Options{Delay: o.Time, Reason: o.Reason, Error: o.Error}
-	case Reject:
-		return share.Reject, share.Options{Reason: o.Reason, Error: o.Error}
-	case WorkerLeft:
-		return share.Release, share.Options{Interrupted: true, Counts: true}
-	case WorkerLost:
-		return share.Release, share.Options{Lost: true, Reason: share.SessionEndedText}
-	case Interrupt:
-		return share.Release, share.Options{Interrupted: true}
-	case HandBack:
-		return share.Release, share.Options{Interrupted: true, Delay: share.None, Reason: o.Reason, Error: o.Error}
-	case Extend:
-		return share.Renew, share.Options{Lock: o.Time}
-	case ExtendStarted, ExtendAlone:
-		return share.Renew, share.Options{Lock: o.Time, Ran: time.Nanosecond, Alone: o.Verdict == ExtendAlone}
-	case Abandon:
-		return share.Renew, share.Options{Lock: o.Time, ShuttingDown: true, Interrupted: true}
-	case ExtendInShutdown:
-		return share.Renew, share.Options{Lock: o.Time, ShuttingDown: true}
-	case Snooze, Postpone, Excuse:
-		return share.Snooze, share.Options{
-			Delay: o.Time, InPlace: o.Verdict == Postpone, Refused: true, Reason: o.Reason, Error: o.Error, NotStarted: o.NotStarted,
-			Excused: o.Verdict == Excuse,
-		}
+	switch {
+	case o.Verdict.Extends():
+		return share.Options{Lock: o.Time}
+	case o.Verdict == share.WorkerLost:
+		return share.Options{Reason: share.SessionEndedText}
 	}
-	return share.Release, share.Options{NotStarted: true}
+	return share.Options{Delay: o.Time, Reason: o.Reason, Error: o.Error}
 }
 
 // Settle applies an outcome to the jobs of receipts, and returns an error or nil for each when that is
@@ -127,6 +65,7 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 	key, err := l.receiptKey(ctx)
 	jobs := make([]settledJob, 0, len(receipts))
 	name := q.signedName()
+	o.Late = o.Late || o.Verdict == share.Ack
 	for i, text := range receipts {
 		switch r, ok := parseReceipt(key, name, text); {
 		case err != nil:
@@ -136,7 +75,7 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 		case r.topic != q.Topic.ID:
 			errs[i] = l.otherTopic(ctx, q, r.topic)
 		default:
-			if !o.Exact {
+			if !o.Exact && !o.Late {
 				r.deliveries = 0
 			}
 			jobs = append(jobs, settledJob{r, &errs[i]})
@@ -202,9 +141,9 @@ func (l *Leases) settleLease(ctx context.Context, q Queue, jobs []settledJob, o 
 	}
 }
 
-// EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry. It asks each leader once.
+// EndWaits makes the jobs of a queue ready that are snoozed, cut off or wait for a retry. It asks each leader once.
 func (l *Leases) EndWaits(ctx context.Context, q Queue) error {
-	return l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: int8(endWaits)})
+	return l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: endWaits})
 }
 
 // AbandonTake returns the jobs of the take with an id as not started, and ends that take if it is still under way.
@@ -214,7 +153,7 @@ func (l *Leases) AbandonTake(ctx context.Context, q Queue, id TakeID) error {
 	if err != nil {
 		return err
 	}
-	err = l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: int8(abandonTake), Lease: int64(id.hash(key, q))})
+	err = l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: abandonTake, Lease: int64(id.hash(key, q))})
 	if err != nil {
 		return unavailable("abandon the take", err)
 	}
@@ -271,9 +210,10 @@ func (l *Leases) settleAtLeader(ctx context.Context, req peercall.SettleRequest)
 // settleOffsets repeats the call for the jobs of one lease until their leader answers.
 func (l *Leases) settleOffsets(ctx context.Context, key peercall.Key, of receipt, offsets []int64, fingerprints []uint64, o Outcome) []error {
 	req := peercall.SettleRequest{
-		Key: key, Lease: of.lease, Verdict: int8(o.Verdict), Exact: o.Exact, Late: o.Late, Deliveries: of.deliveries,
-		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason), NotStarted: o.NotStarted,
+		Key: key, Lease: of.lease, Exact: o.Exact, Late: o.Late, Deliveries: of.deliveries,
+		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason),
 	}
+	req.Verdict, req.NotStarted = encodeVerdict(o.Verdict)
 	if o.Late && slices.Max(fingerprints) != 0 { // receipts of version 1 have none
 		req.Fingerprints, req.Jobs = true, append(appendFingerprints(nil, fingerprints), req.Jobs...)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -35,6 +36,9 @@ type Take struct {
 	// Insist is for a long Visibility. The take repeats the return of jobs whose answer was lost. If its context ends,
 	// it waits for the leader's answer and gives those jobs back before it returns, because the node may be about to stop.
 	Insist bool
+	// Pushes says that the caller is the broker's own pusher. It must extend its jobs every few seconds, because
+	// they are otherwise cut off (share.CutOffAfter).
+	Pushes bool
 	// Mark says who takes. The lease of an Attempt has none, because another program may repeat it.
 	Mark Mark
 	// Worker names the caller in the histories of its jobs.
@@ -199,6 +203,9 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 		defer end()
 	}
 	key, lease := t.queue.key(partition), t.Mark.newLease()
+	if t.Pushes {
+		lease = int64(uint64(lease) | share.PushLease)
+	}
 	flags |= t.flags()
 	giveBack := func() {
 		t.returnLease(key, lease)

@@ -99,6 +99,30 @@ func readBytes(r *binread.Reader) []byte {
 	return nil
 }
 
+// encodeVerdict returns the two fields that stand for a verdict in a Settle request. A skip is sent as a snooze with a
+// flag, because that is the form which earlier releases know.
+func encodeVerdict(v share.Verdict) (number int8, notStarted bool) {
+	switch v {
+	case share.Skip:
+		return int8(share.Snooze), true
+	case share.SkipInPlace:
+		return int8(share.Postpone), true
+	default:
+		return int8(v), false
+	}
+}
+
+func decodeVerdict(number int8, notStarted bool) share.Verdict {
+	v := share.Verdict(number)
+	switch {
+	case notStarted && v == share.Snooze:
+		return share.Skip
+	case notStarted && v == share.Postpone:
+		return share.SkipInPlace
+	}
+	return v
+}
+
 // settleBody returns the body of a Settle request.
 func settleBody(offsets []int64, reason string) []byte {
 	return append(appendOffsets(nil, offsets), reason...)
@@ -144,7 +168,7 @@ func parseHoldBody(body []byte) ([]Settlement, Demand, error) {
 	settlements := make([]Settlement, 0, len(body)/2)
 	for len(r.Rest) > 0 {
 		last += r.Varint()
-		settlements = append(settlements, Settlement{Place{Offset: last}, Verdict(r.Uint8())})
+		settlements = append(settlements, Settlement{Place{Offset: last}, share.Verdict(r.Uint8())})
 	}
 	return settlements, d, r.Err
 }

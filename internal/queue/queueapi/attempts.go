@@ -56,6 +56,9 @@ func (s *Service) AbandonTake(ctx context.Context, c Caller, q Queue, id lease.T
 	return classify(inner(s).Leases.AbandonTake(ctx, from, id), Unavailable)
 }
 
+var errNotAloneLevel = errorf(Conflict, "not_alone needs feature level %d; finish the upgrade of this cluster; until then, "+
+	"a crash of the worker still counts as an attempt of the job", queue.NotAloneLevel)
+
 // fitOutcome brings the texts of an outcome within their limits, and leaves out what the cluster cannot record yet.
 func (s *Service) fitOutcome(o Outcome) Outcome {
 	o.Reason = cmp.Or(o.Reason, o.Error.String())

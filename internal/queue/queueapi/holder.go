@@ -28,12 +28,6 @@ const (
 	MaxHeldBytes = lease.MaxHeldBytes // of these jobs, unless the first one is larger
 )
 
-// The verdicts for the jobs of a client that leaves in an orderly way.
-const (
-	Interrupt = lease.Interrupt
-	HandBack  = lease.HandBack
-)
-
 // Round is the result of Holder.Round.
 type Round struct {
 	lease.Round

@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -21,27 +22,32 @@ type (
 	// Outcome is what became of a job.
 	Outcome = lease.Outcome
 	// Verdict is the kind of an Outcome.
-	Verdict = lease.Verdict
+	Verdict = share.Verdict
 	// Counts says how many jobs are in each state.
 	Counts = queuewire.Counts
 )
 
 // The verdicts, and the Time of a Release that makes the job ready at once.
 const (
-	Ack              = lease.Ack
-	Release          = lease.Release
-	Reject           = lease.Reject
-	Extend           = lease.Extend
-	Return           = lease.Return
-	Snooze           = lease.Snooze
-	Postpone         = lease.Postpone
-	Excuse           = lease.Excuse
-	Abandon          = lease.Abandon
-	ExtendStarted    = lease.ExtendStarted
-	ExtendInShutdown = lease.ExtendInShutdown
-	ExtendAlone      = lease.ExtendAlone
-	WorkerLeft       = lease.WorkerLeft
-	WorkerLost       = lease.WorkerLost
+	Ack              = share.Ack
+	Release          = share.Release
+	Reject           = share.Reject
+	Extend           = share.Extend
+	Return           = share.Return
+	Snooze           = share.Snooze
+	Postpone         = share.Postpone
+	Excuse           = share.Excuse
+	Abandon          = share.Abandon
+	ExtendStarted    = share.ExtendStarted
+	ExtendInShutdown = share.ExtendInShutdown
+	ExtendAlone      = share.ExtendAlone
+	ExtendNotAlone   = share.ExtendNotAlone
+	Skip             = share.Skip
+	SkipInPlace      = share.SkipInPlace
+	Interrupt        = share.Interrupt
+	HandBack         = share.HandBack
+	WorkerLeft       = share.WorkerLeft
+	WorkerLost       = share.WorkerLost
 	NoDelay          = lease.NoDelay
 )
 
@@ -193,6 +199,9 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	from, err := s.admit(ctx, c, queue.OpSettle, q)
 	if err != nil {
 		return nil, err
+	}
+	if o.Verdict == ExtendNotAlone && !inner(s).WithdrawsAlone() {
+		return nil, errNotAloneLevel
 	}
 	errs := s.settleAs(ctx, c, q, from, receipts, s.fitOutcome(o))
 	for i := range errs {

@@ -30,7 +30,7 @@ func (m *making) resumePush(ctx context.Context, e Entry) {
 	}
 }
 
-// EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry.
+// EndWaits makes the jobs of a queue ready that are snoozed, cut off or wait for a retry.
 func (s *Service) EndWaits(ctx context.Context, c Caller, q Queue) error {
 	if err := s.begin(); err != nil {
 		return err

@@ -18,10 +18,14 @@ const (
 	TagInterrupted = 10006 // int8, 0: the worker shuts down
 	TagError       = 10007 // three strings: the type, the message and the stack trace of an error
 	TagAlone       = 10008 // int8, 0: the worker starts the renewed record, and has no other job
+	TagNotAlone    = 10009 // int8, 0: the worker withdraws TagAlone; Fanfold 0.6 ignores it
 )
 
 // Alone says that the worker has no other job than the one that an acknowledgement renews.
 func Alone(batch *kmsg.Tags) { batch.Set(TagAlone, []byte{0}) }
+
+// NotAlone withdraws Alone for the rest of the delivery. The worker may start other jobs once it has the response.
+func NotAlone(batch *kmsg.Tags) { batch.Set(TagNotAlone, []byte{0}) }
 
 // Interrupted says that the worker shuts down. The attempts of released records are interrupted. So are those of renewed
 // records, if the worker is lost before it answers.
@@ -65,9 +69,9 @@ type Redelivery struct {
 	First, Last int64
 	// Uncounted is how many of their earlier deliveries do not count towards the delivery limit.
 	Uncounted int8
-	// IsolationWait is above 0 if the record is suspected of crashing workers. The member waits that long for its other
-	// jobs. If they end, it sends a renewal with TagRan and TagAlone, waits for the response, and runs only this job.
-	// Otherwise it runs the job like any other. It is sent as an int32 of seconds.
+	// IsolationWait is above 0 if the record is suspected of crashing workers. The member pauses its other work for at most
+	// that long. If its other jobs end in time, it sends a renewal with TagRan and TagAlone, waits for the response, and runs
+	// only this job. If this job still runs when the time is over, it sends TagNotAlone. It is sent as an int32 of seconds.
 	IsolationWait time.Duration
 }
 

@@ -71,6 +71,8 @@ type Counts struct {
 	SparedBytes int64
 	// Snoozed is how many of the delayed records their workers have snoozed.
 	Snoozed int64
+	// CutOff is how many of the locked records had their push request cut off, and no longer count against the concurrency limit.
+	CutOff int64
 }
 
 // Include adds the counts of another partition.
@@ -85,6 +87,7 @@ func (c *Counts) Include(d *Counts) {
 	c.Offsets += d.Offsets
 	c.SparedBytes += d.SparedBytes
 	c.Snoozed += d.Snoozed
+	c.CutOff += d.CutOff
 	c.Priority = max(c.Priority, d.Priority)
 	if !d.Oldest.IsZero() && (c.Oldest.IsZero() || d.Oldest.Before(c.Oldest)) {
 		c.Oldest = d.Oldest
@@ -183,7 +186,7 @@ func Encode(v View) []byte {
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
 	b = append(appendText(b, v.Warning), v.Priority)
-	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets, v.SparedBytes, v.Snoozed, v.WaitingBytes} {
+	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets, v.SparedBytes, v.Snoozed, v.WaitingBytes, v.CutOff} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
 	return b
@@ -241,6 +244,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			if len(r.Rest) > 0 {
 				v.WaitingBytes = r.int64()
+			}
+			if len(r.Rest) > 0 {
+				v.CutOff = r.int64()
 			}
 		default:
 			return

@@ -10,66 +10,27 @@ import (
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 
-// Type is the kind of an acknowledgement. The numbers are those of Kafka's protocol.
-type Type int8
-
-// The types.
-const (
-	Gap     Type = 0 // there is no record at this offset
-	Accept  Type = 1
-	Release Type = 2
-	Reject  Type = 3
-	Renew   Type = 4 // extends the lock
-
-	// AcceptIn accepts the record when a transaction commits (Options.Transaction). Kafka does
-	// not have it.
-	AcceptIn Type = 100
-	// Snooze is a Release for Options.Delay that is no failure, and whose delivery does not count. Kafka does
-	// not have it.
-	Snooze Type = 101
-)
-
 // Acknowledgement is a member's result for a range of records.
 type Acknowledgement struct {
 	First, Last int64
-	Types       []Type // one for each record, or one for all
+	Verdicts    []Verdict // one for each record, or one for all
 	Options     Options
 }
 
-// Options are Fanfold's additions to an acknowledgement. Kafka's protocol has no fields for them.
+// Options are the arguments of a verdict.
 type Options struct {
-	Delay  time.Duration // for Release: how long the record is held back; 0: the group's backoff
-	Lock   time.Duration // for Renew: the new duration of the lock; 0: the group's
-	Reason string        // for Reject and Release: why the delivery has failed
+	Delay  time.Duration // for a release or a snooze: how long the record is held back; 0: the group's backoff
+	Lock   time.Duration // for an extension: the new duration of the lock; 0: the group's
+	Reason string        // why the delivery has failed, or why the work could not be done for now
 	// Error has the details of the failure, for the history. It must be clipped. Without a type and a message, Reason is its message.
 	Error queuewire.JobError
-	// NotStarted says that the member has not begun the work. After a Release, the delivery does not count, and the
-	// record is not held back. A Snooze is left out of the history.
-	NotStarted bool
-	// Interrupted is for Release: the worker has stopped in an orderly way (outcomes.go). With the delay
-	// None, the record keeps its place. With ShuttingDown, it says that the member will not answer again.
-	Interrupted bool
-	// Counts is for Interrupted: the delivery counts all the same, because the worker's protocol demands that.
-	Counts bool
-	// Lost is for a Release by a gateway: the worker's connection has broken.
-	Lost bool
-	// ShuttingDown is for Renew: if the member is lost from now on, the attempt is interrupted.
-	ShuttingDown bool
-	// Alone is for Renew: the member has no other job, and starts none until it has answered for this one.
-	Alone bool
-	// InPlace is for Snooze: the record does not go behind those that wait.
-	InPlace bool
-	// Refused is for Snooze: Reason says why the work could not be done for now.
-	Refused bool
-	// Excused is for Snooze: the delivery does not count even if it has exceeded Config.MaxRunning.
-	Excused bool
+	// Transaction is for AckIn, and only for that.
+	Transaction Transaction
+	// Ran is for an extension: for how long the member has worked on the records. 0 says nothing.
+	Ran time.Duration
 	// Deaf says that the worker cannot be told of a stop, as over AMQP. So a cancelled record stays with it until it
 	// answers or has run for too long, and its acceptance counts for a record that has run for too long, while it has the lock.
 	Deaf bool
-	// Transaction is for AcceptIn, and only for that.
-	Transaction Transaction
-	// Ran is for Renew: for how long the member has worked on the records. 0 says nothing.
-	Ran time.Duration
 }
 
 // None, as Options.Delay or Options.Lock, means no delay or no lock. 0 cannot say that, because it
@@ -121,7 +82,7 @@ func (p *Partition) AcknowledgeAnyway(acks []Acknowledgement, token any) (done b
 	for i := range acks {
 		a := &acks[i]
 		for first, last := range a.sameType() {
-			p.answer(max(first, p.start), last, a.Types[a.index(first)], &a.Options)
+			p.answer(max(first, p.start), last, a.Verdicts[a.index(first)], &a.Options)
 		}
 	}
 	p.advance()
@@ -147,9 +108,9 @@ func (p *Partition) await(token any) {
 	p.answers, p.urgent = append(p.answers, token), true
 }
 
-// index returns the index in Types for an offset.
+// index returns the index in Verdicts for an offset.
 func (a *Acknowledgement) index(offset int64) int64 {
-	if len(a.Types) == 1 {
+	if len(a.Verdicts) == 1 {
 		return 0
 	}
 	return offset - a.First
@@ -158,13 +119,13 @@ func (a *Acknowledgement) index(offset int64) int64 {
 // sameType yields ranges of neighbouring offsets with the same type.
 func (a *Acknowledgement) sameType() func(yield func(first, last int64) bool) {
 	return func(yield func(first, last int64) bool) {
-		if len(a.Types) == 1 {
+		if len(a.Verdicts) == 1 {
 			yield(a.First, a.Last)
 			return
 		}
 		first := a.First
 		for offset := a.First + 1; offset <= a.Last; offset++ {
-			if a.Types[offset-a.First] == a.Types[first-a.First] {
+			if a.Verdicts[offset-a.First] == a.Verdicts[first-a.First] {
 				continue
 			}
 			if !yield(first, offset-1) {
@@ -181,7 +142,7 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 	next := int64(0)
 	for i := range acks {
 		a := &acks[i]
-		switch n := len(a.Types); {
+		switch n := len(a.Verdicts); {
 		case a.First < next:
 			return invalid("acknowledgements begin at offset %d, after others up to %d: they have to be in order and must not overlap", a.First, next-1)
 		case a.Last < a.First:
@@ -191,25 +152,25 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 		case a.Last >= p.end: // the previous leader may have delivered it
 			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is not acquired by this member: deliveries end before %d", a.Last, p.end)}
 		}
-		for _, t := range a.Types {
-			if t < Gap || t > Renew && t != AcceptIn && t != Snooze {
-				return invalid("acknowledgement type %d: there are 0 (gap), 1 (accept), 2 (release), 3 (reject), 4 (renew), 100 (accept in a transaction) and 101 (snooze)", t)
+		for _, t := range a.Verdicts {
+			if !t.isKnown() {
+				return invalid("an acknowledgement type is unknown: there are 0 (gap), 1 (accept), 2 (release), 3 (reject), 4 (renew), 100 (accept in a transaction) and 101 (snooze)")
 			}
-			if (t == AcceptIn) != (a.Options.Transaction.ID != "") {
+			if (t == AckIn) != (a.Options.Transaction.ID != "") {
 				return invalid("acknowledgement type 100, and no other, needs a transaction")
 			}
 		}
 		next = a.Last + 1
 	}
 	for _, a := range acks {
-		if p.cfg.NoRenewal && slices.Contains(a.Types, Renew) && !a.Options.ShuttingDown {
+		if p.cfg.NoRenewal && slices.ContainsFunc(a.Verdicts, needsRenewal) {
 			return &Error{InvalidRecordState, "the group does not let its members extend locks (share.renew.acknowledge.enable)"}
 		}
 		in := a.Options.Transaction
 		// Kafka ignores acknowledgements of finished records. Two cases need an error: a
 		// transaction must not publish a job's results twice, and a member that renews its lock
 		// must learn that it has lost the record.
-		if a.First < p.start && (in.ID != "" || slices.Contains(a.Types[:a.index(min(a.Last, p.start-1))+1], Renew)) {
+		if a.First < p.start && (in.ID != "" || slices.ContainsFunc(a.Verdicts[:a.index(min(a.Last, p.start-1))+1], Verdict.Extends)) {
 			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
 		}
 		for r := range overlapping(p.runs.at, max(a.First, p.start), a.Last) {
@@ -222,69 +183,44 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 	return nil
 }
 
-// acknowledge applies one type of acknowledgement to the records from first to last.
-func (p *Partition) acknowledge(first, last int64, t Type, o *Options) {
+// needsRenewal reports whether Config.NoRenewal forbids a verdict. The notice of a shutdown is always accepted.
+func needsRenewal(v Verdict) bool { return v.Extends() && !v.shutsDown() }
+
+// acknowledge applies one verdict to the records from first to last.
+func (p *Partition) acknowledge(first, last int64, v Verdict, o *Options) {
 	if first > last {
 		return // all of them are below the start offset
 	}
-	if t == Renew && o.Lock == None {
-		t, o = Release, &Options{Delay: None}
+	if v.Extends() && o.Lock == None {
+		v = Release
+		o = &Options{Delay: None}
 	}
-	outcome := outcomeOf(t, o)
+	p.count(first, last, v)
 	switch {
-	case outcome == queuewire.OutcomeInterrupted && !o.Counts, outcome == queuewire.OutcomeNotStarted:
-		p.counters.Returned += last - first + 1
-	case outcome == queuewire.OutcomeSnoozed:
-		p.counters.Snoozes += last - first + 1
-		p.runs.at(first).owner.service.began = p.now // the next job of its prefetch begins now
-	default:
-		p.count(first, last, t)
-	}
-	switch t {
-	case AcceptIn:
+	case v == AckIn:
 		p.acceptIn(first, last, o.Transaction)
-	case Renew:
-		p.renew(first, last, o)
+	case v.Extends():
+		p.renew(first, last, v, o)
 	default:
-		p.endAttempt(first, last, outcome, o)
+		p.endAttempt(first, last, v, o)
 	}
 }
 
 // renew extends locks, and stores them so that they survive a change of the leader.
-func (p *Partition) renew(first, last int64, o *Options) {
+func (p *Partition) renew(first, last int64, v Verdict, o *Options) {
 	lock := p.after(cmp.Or(o.Lock, p.cfg.LockDuration))
 	p.change(first, last, func(r *run) {
 		r.lockStored = true
-		r.alone = r.alone || o.Alone
+		r.noteCompany(v)
+		p.noteHeard(r)
 		if !p.cfg.NoRenewal { // with that setting, only the notice of a shutdown gets here
 			r.lock = lock
 			r.renewed = true
 		}
-		if o.ShuttingDown {
-			p.noteShutdown(r, o)
+		if v.shutsDown() {
+			p.noteShutdown(r, v)
 		}
 	})
-}
-
-// outcomeOf returns the outcome that an acknowledgement reports.
-func outcomeOf(t Type, o *Options) queuewire.Outcome {
-	switch {
-	case t == Accept, t == Gap:
-		return queuewire.OutcomeSucceeded
-	case t == Reject:
-		return queuewire.OutcomeRejected
-	case t == Snooze:
-		return queuewire.OutcomeSnoozed
-	case t != Release:
-		return queuewire.OutcomeRunning
-	case o.Lost:
-		return queuewire.OutcomeWorkerLost
-	case o.Interrupted:
-		return queuewire.OutcomeInterrupted
-	case o.NotStarted:
-		return queuewire.OutcomeNotStarted
-	}
-	return queuewire.OutcomeFailed
 }
 
 // storeLocks adds the locks of the acquired records from first to last to the next write.
@@ -316,6 +252,9 @@ func (p *Partition) ExtendLocks(by time.Duration) {
 		p.unindex(r)
 		r.lock += instant(by)
 		r.began += instant(by)
+		if r.cutOffAt != 0 {
+			r.cutOffAt += instant(by)
+		}
 		p.index(r)
 	}
 }

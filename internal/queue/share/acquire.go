@@ -210,7 +210,7 @@ func (p *Partition) owner(h holder) *owner {
 	if p.idle != nil && p.idle.holder == h {
 		return p.idle
 	}
-	return &owner{holder: h, runs: map[*run]struct{}{}, service: newService(h.member)}
+	return &owner{holder: h, runs: map[*run]struct{}{}, service: newService(h.member), pushes: isPushLease(h.member)}
 }
 
 // acquisition holds the progress of one call of Acquire.
@@ -394,6 +394,7 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	a.owner.beginService(a.p.now, first, a.limits.Prefetches)
 	a.p.changeInMemory(first, last, func(r *run) {
 		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(cmp.Or(a.limits.Lock, a.p.cfg.LockDuration)), a.p.now
+		a.p.noteHeard(r)
 		r.began = a.p.now
 		r.started = a.p.wall(a.p.now).UnixMilli()
 		r.waits = (a.limits.ReportsStarts || d.Losses > 0) && !a.p.cfg.NoRenewal // only a renewal can report the start

@@ -43,9 +43,9 @@ func (f *failing) work(bad ...int64) int64 {
 	if len(got) == 0 {
 		return -1
 	}
-	ack := Acknowledgement{First: got[0].First, Last: got[0].Last, Types: []Type{Accept}}
+	ack := Acknowledgement{First: got[0].First, Last: got[0].Last, Verdicts: []Verdict{Ack}}
 	if slices.Contains(bad, ack.First) {
-		ack.Types[0] = Release
+		ack.Verdicts[0] = Release
 	}
 	if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{ack}, nil); err != nil {
 		f.t.Fatal(err)
@@ -164,7 +164,7 @@ func (c crasher) live(l *leader, bad ...int64) (got []int64) {
 		if slices.Contains(bad, offset) {
 			break
 		}
-		l.say("a", offset, Accept, Options{})
+		l.say("a", offset, Ack, Options{})
 	}
 	if c.timeOut {
 		l.now = l.now.Add(l.cfg.LockDuration)
@@ -264,7 +264,7 @@ func TestSnoozedRecordsLetTheOthersPass(t *testing.T) {
 		first, _, _ := f.p.Next(f.now)
 		d := f.p.Acquire(f.now, "a", Reading{From: first, To: 3, Batches: f.log[first:]}, Limits{MaxRecords: 1, Exact: true})[0]
 		got = append(got, d.First)
-		ack := Acknowledgement{First: d.First, Last: d.Last, Types: []Type{Snooze}, Options: Options{Delay: time.Second}}
+		ack := Acknowledgement{First: d.First, Last: d.Last, Verdicts: []Verdict{Snooze}, Options: Options{Delay: time.Second}}
 		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{ack}, nil); err != nil {
 			t.Fatal(err)
 		}

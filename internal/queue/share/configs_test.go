@@ -59,7 +59,7 @@ func onePoison(t *testing.T, limit int, size, poison int64) {
 			if killed {
 				break
 			}
-			if _, err := p.Acknowledge(now, "a", []Acknowledgement{{First: d.First, Last: d.Last, Types: []Type{Accept}}}, nil); err != nil {
+			if _, err := p.Acknowledge(now, "a", []Acknowledgement{{First: d.First, Last: d.Last, Verdicts: []Verdict{Ack}}}, nil); err != nil {
 				t.Fatal(err)
 			}
 			accepted += d.Last - d.First + 1

@@ -63,17 +63,24 @@ func (p *Partition) TakeCounters() Counters {
 	return c
 }
 
-// count adds an acknowledgement of type t to the counters.
-func (p *Partition) count(first, last int64, t Type) {
+// count adds a verdict to the counters.
+func (p *Partition) count(first, last int64, v Verdict) {
 	records := last - first + 1
-	switch t {
-	case Accept, Gap:
+	switch row := v.rule(); {
+	case row.fate == finished:
 		p.counters.Accepted += records
-	case Release:
-		p.counters.Released += records
-	case Reject:
+	case row.fate == deadLettered:
 		p.counters.Rejected += records
+	case row.fate != retried:
+		return
+	case row.limit == deliveryLimit:
+		p.counters.Released += records
+	case v.snoozes():
+		p.counters.Snoozes += records
+		p.runs.at(first).owner.service.began = p.now // the next job of its prefetch begins now
+		return
 	default:
+		p.counters.Returned += records
 		return
 	}
 	for r := range overlapping(p.runs.at, first, last) {

@@ -99,10 +99,10 @@ func TestDeletedRecordsCountAsDropped(t *testing.T) {
 		}
 	}
 	l.take("a", 3)
-	l.say("a", 1, Accept, Options{})
+	l.say("a", 1, Ack, Options{})
 	l.LogStarts(8)
 	wantDropped(5)
-	l.say("a", 0, Accept, Options{})
+	l.say("a", 0, Ack, Options{})
 	wantDropped(0)
 	l.say("a", 2, Release, Options{})
 	wantDropped(1)

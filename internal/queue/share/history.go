@@ -38,6 +38,12 @@ func (p *Partition) record(r *run, outcome queuewire.Outcome, counted bool, o *O
 	}
 }
 
+// hasJustFailed reports whether the last attempt of r ended with a failure that its worker reported.
+func (r *run) hasJustFailed() bool {
+	h, _ := r.history.Unpack() // this package has packed it
+	return len(h.Attempts) > 0 && h.Attempts[len(h.Attempts)-1].Outcome == queuewire.OutcomeFailed
+}
+
 // fewDeadLetters is how many records may wait for their dead letters before the histories of further ones are abridged too.
 const fewDeadLetters = 1000
 

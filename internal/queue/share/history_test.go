@@ -55,7 +55,7 @@ func TestOrdinaryErrorsLeadToNoIsolation(t *testing.T) {
 		if got := f.takeAll("a"); !slices.Equal(got, []Delivery{{Last: 49, Deliveries: delivery + 1}}) {
 			t.Fatalf("the worker gets %+v", got)
 		}
-		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Last: 49, Types: []Type{Release}}}, nil); err != nil {
+		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Last: 49, Verdicts: []Verdict{Release}}}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -84,7 +84,7 @@ func TestHistoriesAboveTheLimitAreAbridged(t *testing.T) {
 		f.takeAll("a")
 		for offset := range int64(records) {
 			f.now = f.now.Add(time.Millisecond)
-			if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{First: offset, Last: offset, Types: []Type{Release}, Options: failure}}, nil); err != nil {
+			if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{First: offset, Last: offset, Verdicts: []Verdict{Release}, Options: failure}}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -97,7 +97,7 @@ func TestHistoriesAboveTheLimitAreAbridged(t *testing.T) {
 		t.Errorf("the last job has %+v", h)
 	}
 	f.takeAll("a")
-	if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{First: records - 1, Last: records - 1, Types: []Type{Reject}, Options: failure}}, nil); err != nil {
+	if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{First: records - 1, Last: records - 1, Verdicts: []Verdict{Reject}, Options: failure}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if h := f.p.History(records - 1); h.Attempts[len(h.Attempts)-1].Error.Stack != failure.Error.Stack {
@@ -110,7 +110,7 @@ func TestAbortAfterACrashIsALostWorker(t *testing.T) {
 		f := newFailing(t, Config{DeliveryLimit: 3, RecordsAttempts: true}, 1)
 		f.takeAll("a")
 		in := Transaction{ID: "t", Producer: 1}
-		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Types: []Type{AcceptIn}, Options: Options{Transaction: in}}}, nil); err != nil {
+		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Verdicts: []Verdict{AckIn}, Options: Options{Transaction: in}}}, nil); err != nil {
 			t.Fatal(err)
 		}
 		f.p.Leave(f.now, "another member")
@@ -132,7 +132,7 @@ func TestManyKillsInShutdownsLeadToIsolation(t *testing.T) {
 		if wait := IsolationWait(f.takeAll("a")[0].Losses); wait > 0 {
 			waits = append(waits, wait)
 		}
-		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Types: []Type{Renew}, Options: Options{ShuttingDown: true}}}, nil); err != nil {
+		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{{Verdicts: []Verdict{ExtendInShutdown}}}, nil); err != nil {
 			t.Fatal(err)
 		}
 		f.p.Leave(f.now, "a")
@@ -148,7 +148,7 @@ func TestSnoozesBetweenCrashesDoNotPreventIsolation(t *testing.T) {
 	for ; f.takeAll("a")[0].Losses == 0; crashes++ {
 		f.p.Leave(f.now, "a")
 		f.takeAll("b")
-		if _, err := f.p.Acknowledge(f.now, "b", []Acknowledgement{{Types: []Type{Snooze}}}, nil); err != nil {
+		if _, err := f.p.Acknowledge(f.now, "b", []Acknowledgement{{Verdicts: []Verdict{Snooze}}}, nil); err != nil {
 			t.Fatal(err)
 		}
 		f.now = f.now.Add(time.Second)

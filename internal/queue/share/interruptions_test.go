@@ -16,7 +16,7 @@ func TestInterruptionsHaveALimitOfTheirOwn(t *testing.T) {
 		if len(got) != 1 || got[0].Deliveries != delivery {
 			t.Fatalf("delivery %d: %+v", delivery, got)
 		}
-		ack := Acknowledgement{Types: []Type{Release}, Options: Options{Interrupted: true, Delay: None}}
+		ack := Acknowledgement{Verdicts: []Verdict{HandBack}}
 		if _, err := f.p.Acknowledge(f.now, "a", []Acknowledgement{ack}, nil); err != nil {
 			t.Fatal(err)
 		}

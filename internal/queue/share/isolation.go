@@ -4,14 +4,16 @@ import "time"
 
 // A record that crashes its worker also ends the attempts of all records that the worker has. To find the guilty one
 // without counting attempts against the others, a record whose workers were lost twice in a row is a suspect. A worker
-// that supports isolation lets its other jobs finish, confirms with Options.Alone that it has none left, and runs
+// that supports isolation lets its other jobs finish, confirms with ExtendAlone that it has none left, and runs
 // nothing else. Only then does the loss of such a worker count.
 //
 // The worker has to confirm, because no leader can know what else a worker has: its other jobs may be from other
 // partitions or queues. The loss of any other worker always counts, or a crashing record would never become a dead letter.
 //
-// A worker waits for its other jobs only for IsolationWait, because one of them may hang. It then runs the suspect beside
-// them, without confirming. Most suspects are innocent and succeed, and the guilty one gets a longer wait each time.
+// A worker pauses its other work only for IsolationWait, because any job may be long, or may wait for another one. If
+// its other jobs have not ended by then, it starts the suspect beside them, without confirming. If the suspect has not
+// ended, it withdraws the confirmation with ExtendNotAlone. Most suspects are innocent and succeed, and the guilty one gets
+// a longer pause each time.
 
 const (
 	// lossesToIsolate is after how many lost workers in a row a record is a suspect.
@@ -22,7 +24,7 @@ const (
 	leastIsolatedLimit = 3
 )
 
-// IsolationWait returns how long a worker waits for its other jobs before it runs a suspect (Delivery.Losses): 10 seconds
+// IsolationWait returns how long a worker may pause its other work for a suspect (Delivery.Losses): 10 seconds
 // at first, and four times as long after each further loss.
 func IsolationWait(losses int8) time.Duration {
 	if losses < lossesToIsolate {
@@ -57,6 +59,13 @@ func (p *Partition) isSuspect(r *run, w *Worker) bool {
 
 // forgives reports whether the loss of an acquired run's worker may be the fault of another record.
 func (p *Partition) forgives(r *run) bool { return p.isolates(&r.owner.worker) && !r.alone }
+
+// noteCompany applies what an extension says about the worker's other jobs. A withdrawal is final, because a worker may
+// repeat ExtendAlone on several connections, and one of those requests may arrive late.
+func (r *run) noteCompany(v Verdict) {
+	r.notAlone = r.notAlone || v == ExtendNotAlone
+	r.alone = (r.alone || v == ExtendAlone) && !r.notAlone
+}
 
 func (p *Partition) noteLosses(r *run, change lossChange) {
 	switch {

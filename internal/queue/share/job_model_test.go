@@ -97,7 +97,7 @@ func TestReasonsOfRetriesAreBounded(t *testing.T) {
 	p.Acquire(now, "a", Reading{To: records, Batches: []Read{{Last: records - 1}}}, Limits{MaxRecords: records, BatchRecords: records})
 	failed := Options{Delay: time.Hour, Reason: strings.Repeat("é", 500)}
 	for _, s := range []span{{0, records - 2}, {records - 1, records - 1}} {
-		if _, err := p.Acknowledge(now, "a", []Acknowledgement{{First: s.first, Last: s.last, Types: []Type{Release}, Options: failed}}, nil); err != nil {
+		if _, err := p.Acknowledge(now, "a", []Acknowledgement{{First: s.first, Last: s.last, Verdicts: []Verdict{Release}, Options: failed}}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

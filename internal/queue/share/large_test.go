@@ -64,9 +64,9 @@ func (l *leader) take(member string, most int) (offsets []int64) {
 	}
 }
 
-func (l *leader) say(member string, offset int64, t Type, o Options) {
+func (l *leader) say(member string, offset int64, t Verdict, o Options) {
 	l.t.Helper()
-	if _, err := l.Acknowledge(l.now, member, []Acknowledgement{{offset, offset, []Type{t}, o}}, nil); err != nil {
+	if _, err := l.Acknowledge(l.now, member, []Acknowledgement{{offset, offset, []Verdict{t}, o}}, nil); err != nil {
 		l.t.Fatal(err)
 	}
 }
@@ -99,7 +99,7 @@ func TestManyDelayedRecordsHoldUpNothing(t *testing.T) {
 		}
 	}
 	l.want("a", delayed)
-	l.say("a", delayed, Accept, Options{})
+	l.say("a", delayed, Ack, Options{})
 	l.store()
 	l.wantSmall(3 << 20)
 	l.failOver()
@@ -113,7 +113,7 @@ func TestManyDelayedRecordsHoldUpNothing(t *testing.T) {
 			if done++; due(offset).After(l.now) {
 				t.Fatalf("offset %d is delivered early", offset)
 			}
-			l.say("a", offset, Accept, Options{})
+			l.say("a", offset, Ack, Options{})
 		}
 	}
 	l.want("a")
@@ -139,7 +139,7 @@ func TestManyRecordsOfOneKeyHoldUpNothing(t *testing.T) {
 	if l.Ready() != 0 || l.Blocked() != records-2 {
 		t.Errorf("%d records are ready, and %d blocked", l.Ready(), l.Blocked())
 	}
-	l.say("a", 0, Accept, Options{})
+	l.say("a", 0, Ack, Options{})
 	l.store()
 	l.want("a", 1)
 	l.wantSmall(1 << 20)
@@ -152,7 +152,7 @@ func TestFinishedRecordsMerge(t *testing.T) {
 	l.say("a", 0, Release, Options{Delay: 30 * 24 * time.Hour})
 	for some := l.take("a", 500); some != nil; some = l.take("a", 500) {
 		for _, offset := range some {
-			l.say("a", offset, []Type{Accept, Reject, Gap}[offset%3], Options{})
+			l.say("a", offset, []Verdict{Ack, Reject, Gap}[offset%3], Options{})
 		}
 		l.store()
 	}
@@ -216,13 +216,13 @@ func TestRecordsThatAreBroughtBackKeepTheirOrder(t *testing.T) {
 		finish := func(offsets ...int64) {
 			for _, offset := range offsets {
 				l.want("a", offset)
-				l.say("a", offset, Accept, Options{})
+				l.say("a", offset, Ack, Options{})
 				l.store()
 			}
 		}
 		finish(0, 1)
 		l.want("b", 2)
-		l.say("b", 2, Renew, Options{})
+		l.say("b", 2, Extend, Options{})
 		l.BringBack(l.now, 0, 1, 0, nil)
 		if l.store(); failOver {
 			l.failOver()
@@ -241,10 +241,10 @@ func TestClockSteps(t *testing.T) {
 		l.say("a", 1, Release, Options{Delay: 20 * time.Minute})
 		l.store()
 		l.SetWallOffset(step)
-		l.say("a", 0, Accept, Options{}) // its lock has not run out
+		l.say("a", 0, Ack, Options{}) // its lock has not run out
 		if step > 0 {
 			l.want("a", 1) // the machine has slept for longer than the retry waits
-			l.say("a", 1, Accept, Options{})
+			l.say("a", 1, Ack, Options{})
 		}
 		l.records++
 		due := l.now.Add(step + 10*time.Minute)
@@ -259,7 +259,7 @@ func TestClockSteps(t *testing.T) {
 		}
 		l.now = l.now.Add(10 * time.Minute)
 		l.want("a", 2)
-		l.say("a", 2, Accept, Options{})
+		l.say("a", 2, Ack, Options{})
 		if l.now = l.now.Add(10 * time.Minute); step < 0 {
 			l.want("a", 1)
 		}
@@ -275,7 +275,7 @@ func TestLocksOutliveTheLeader(t *testing.T) {
 	}{
 		"young":       {func(l *leader) { l.Tick(l.now.Add(storeLockAfter - time.Millisecond)) }, false},
 		"old":         {func(l *leader) { l.Tick(l.now.Add(storeLockAfter)) }, true},
-		"renewed":     {func(l *leader) { l.say("a", 0, Renew, Options{}) }, true},
+		"renewed":     {func(l *leader) { l.say("a", 0, Extend, Options{}) }, true},
 		"handed over": {func(l *leader) { l.KeepLocks(l.now, nil) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -290,7 +290,7 @@ func TestLocksOutliveTheLeader(t *testing.T) {
 				return
 			}
 			l.want("b")
-			l.say("a", 0, Accept, Options{})
+			l.say("a", 0, Ack, Options{})
 		})
 	}
 }
@@ -299,8 +299,8 @@ func TestRecordsThatWereNotStartedKeepTheirDeliveries(t *testing.T) {
 	l := newLeader(t, Config{DeliveryLimit: 1, DeadLetters: true, Backoff: func(int) time.Duration { return time.Hour }}, 1)
 	for range 3 {
 		l.want("a", 0)
-		l.say("a", 0, Renew, Options{})
-		l.say("a", 0, Release, Options{NotStarted: true})
+		l.say("a", 0, Extend, Options{})
+		l.say("a", 0, Return, Options{})
 		l.store()
 		l.failOver()
 	}

@@ -23,7 +23,7 @@ func lateness(t *testing.T) (p *Partition, now time.Time) {
 			p.Written(now)
 		}
 	}
-	if done, err := p.Acknowledge(now, "quick", []Acknowledgement{{Types: []Type{Accept}}}, "quick"); done || err != nil {
+	if done, err := p.Acknowledge(now, "quick", []Acknowledgement{{Verdicts: []Verdict{Ack}}}, "quick"); done || err != nil {
 		t.Fatal(done, err)
 	}
 	return p, now
@@ -37,7 +37,7 @@ func TestLateAcknowledgementWaitsForTheOther(t *testing.T) {
 		if flying {
 			p.Flush()
 		}
-		done, err := p.Acknowledge(now, "slow", []Acknowledgement{{Types: []Type{Accept}}}, "slow")
+		done, err := p.Acknowledge(now, "slow", []Acknowledgement{{Verdicts: []Verdict{Ack}}}, "slow")
 		if done || err != nil {
 			t.Fatalf("flying %v: it is answered at once: %v, %v", flying, done, err)
 		}
@@ -47,7 +47,7 @@ func TestLateAcknowledgementWaitsForTheOther(t *testing.T) {
 		if got := p.Written(now); !slices.Equal(got, []any{"quick", "slow"}) {
 			t.Errorf("flying %v: %v are answered", flying, got)
 		}
-		if done, err := p.Acknowledge(now, "slow", []Acknowledgement{{Types: []Type{Accept}}}, nil); !done || err != nil {
+		if done, err := p.Acknowledge(now, "slow", []Acknowledgement{{Verdicts: []Verdict{Ack}}}, nil); !done || err != nil {
 			t.Errorf("flying %v: after it is stored: %v, %v", flying, done, err)
 		}
 	}
@@ -69,7 +69,7 @@ func TestDiscardWaitsForOthers(t *testing.T) {
 // done nothing wrong.
 func TestAcknowledgementAtANewLeader(t *testing.T) {
 	p := New(time.Now(), Config{LockDuration: time.Second}, State{Start: 5})
-	_, err := p.Acknowledge(time.Now(), "a", []Acknowledgement{{First: 7, Last: 7, Types: []Type{Accept}}}, nil)
+	_, err := p.Acknowledge(time.Now(), "a", []Acknowledgement{{First: 7, Last: 7, Verdicts: []Verdict{Ack}}}, nil)
 	if err == nil || err.Kind != InvalidRecordState {
 		t.Errorf("it is refused as %+v", err)
 	}

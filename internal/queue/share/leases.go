@@ -40,23 +40,25 @@ func (p *Partition) Holds(now time.Time, member string, offset int64) bool {
 // Terms are the stricter and the looser rules that a lease may ask for. With the zero value, all that
 // counts is whether it has the lock.
 type Terms struct {
-	// Deliveries is the delivery that the caller means. A lease whose name is used again may have a later one.
+	// Deliveries is the delivery count that the caller has seen.
 	Deliveries int16
-	// Late lets a lease whose lock has run out go on, if nobody has the record.
+	// Exact makes the lease count only for that delivery, because a lease whose name is used again may have a later one.
+	// It also limits a lock to queuewire.MaxLock after the delivery, unless a new leader does not know that time.
+	Exact bool
+	// Late lets a lease whose lock has run out go on, if nobody has the record. With Exact, that is so even after the
+	// lease has itself released the record, as in SQS.
 	Late bool
-	// Longest is how long after the delivery the lock must end. A new leader does not know that time.
-	Longest time.Duration
 }
 
 // Standing says whether a lease may acknowledge a record. The numbers are sent between nodes.
 type Standing byte
 
-// The standings. Finished and TooLong need Terms.
+// The standings. Finished and TooLong need Terms.Exact.
 const (
 	Lost     Standing = 0
 	Held     Standing = 1
 	Finished Standing = 2 // by whatever means
-	TooLong  Standing = 3 // it is held, but the renewal goes beyond Terms.Longest
+	TooLong  Standing = 3 // it is held, but the renewal goes beyond the limit of Terms.Exact
 	// These say that it is held, but that its stop refuses the acknowledgement.
 	HasOverrun  Standing = 4
 	IsCancelled Standing = 5
@@ -67,42 +69,19 @@ func (s Standing) HasLock() bool { return s == Held || s == HasOverrun || s == I
 
 // Stand returns the standing of a lease that is about to acknowledge a record. It locks the record for a
 // late one, so after Held the caller must acknowledge it.
-func (p *Partition) Stand(now time.Time, member string, offset int64, t Type, o *Options, terms Terms) Standing {
-	held := p.Holds(now, member, offset)
-	refused := held && p.StopOf(offset).Refuses(t) && (terms == Terms{} || p.runs.at(offset).deliveries == terms.Deliveries)
-	switch {
-	case refused && p.StopOf(offset) == Cancelled:
-		return IsCancelled
-	case refused:
-		return HasOverrun
-	case terms == Terms{} && held:
-		return Held
-	case terms == Terms{} || offset >= p.end:
-		return Lost
-	case offset < p.start:
-		return Finished
+func (p *Partition) Stand(now time.Time, member string, offset int64, v Verdict, o *Options, terms Terms) Standing {
+	if p.Holds(now, member, offset) {
+		return p.standingOfHolder(p.runs.at(offset), v, o, terms)
 	}
-	switch r := p.at(offset); {
-	case r.status.finished(), r.status == Archiving:
+	if !terms.Exact && !terms.Late || offset >= p.end {
+		return Lost
+	}
+	r := p.at(offset)
+	isFinished := offset < p.start || r.status.finished() || r.status == Archiving
+	switch {
+	case isFinished && terms.Exact:
 		return Finished
-	case held && r.deliveries != terms.Deliveries:
-		return Lost
-	case held && t == Renew && r.since != 0 && time.Duration(p.now-r.since).Truncate(time.Second)+cmp.Or(o.Lock, p.cfg.LockDuration) > terms.Longest:
-		return TooLong
-	case held:
-		return Held
-	case terms.Late && t == Accept && p.isOnlyProlonged(r, offset): // nobody else has it any more
-	case !terms.Late || r.status != Available || r.deliveries < terms.Deliveries:
-		return Lost
-	case r.reason == queuewire.RanTooLong: // the same answer was refused while it had the lock
-		return Lost
-	case t != Accept && r.cause.IsSnoozed(): // a later delivery, which has not counted
-		return Lost
-	case p.order != nil: // a later record with its key may have been seen as the first
-		return Lost
-	case t != Accept && (r.deliveries != terms.Deliveries || p.cfg.Limits.Queue.On() || p.cfg.KeyLimits): // it has no permit
-		return Lost
-	case t == Renew && p.cfg.MaxRunning > 0: // its running time would begin anew
+	case isFinished, !terms.Late, !p.acceptsLate(r, offset, v, terms):
 		return Lost
 	}
 	owner := p.owner(holder{member: member})
@@ -114,7 +93,50 @@ func (p *Partition) Stand(now time.Time, member string, offset int64, t Type, o 
 	return Held
 }
 
-// Prolong is a Renew for a late lease whose record has been delivered again. Nobody gets the record for that long.
+// standingOfHolder is Stand for a lease that has the lock of r.
+func (p *Partition) standingOfHolder(r *run, v Verdict, o *Options, terms Terms) Standing {
+	switch {
+	case terms.Exact && r.deliveries != terms.Deliveries:
+		return Lost
+	case r.stop == Cancelled && r.stop.Refuses(v):
+		return IsCancelled
+	case r.stop.Refuses(v):
+		return HasOverrun
+	case terms.Exact && v.Extends() && p.exceedsMaxLock(r, cmp.Or(o.Lock, p.cfg.LockDuration)):
+		return TooLong
+	}
+	return Held
+}
+
+// exceedsMaxLock reports whether a new lock would end more than queuewire.MaxLock after the delivery of r.
+func (p *Partition) exceedsMaxLock(r *run, lock time.Duration) bool {
+	return r.since != 0 && time.Duration(p.now-r.since).Truncate(time.Second)+lock > queuewire.MaxLock
+}
+
+// acceptsLate reports whether the verdict of a lease counts for an unfinished record whose lock it no longer has.
+func (p *Partition) acceptsLate(r *run, offset int64, v Verdict, terms Terms) bool {
+	switch {
+	case v == Ack && p.isOnlyProlonged(r, offset): // nobody else has it any more
+		return true
+	case r.status != Available || r.deliveries < terms.Deliveries:
+		return false
+	case r.reason == queuewire.RanTooLong: // the same answer was refused while it had the lock
+		return false
+	case p.order != nil: // a later record with its key may have been seen as the first
+		return false
+	case !terms.Exact && r.deliveries == terms.Deliveries && r.hasJustFailed(): // an ack after a nack must not cancel the retry
+		return false
+	case v == Ack:
+		return true
+	case r.cause.IsSnoozed(): // a later delivery, which has not counted
+		return false
+	case r.deliveries != terms.Deliveries || p.cfg.Limits.Queue.On() || p.cfg.KeyLimits: // it has no permit
+		return false
+	}
+	return !v.Extends() || p.cfg.MaxRunning == 0 // otherwise its running time would begin anew
+}
+
+// Prolong is an Extend for a late lease whose record has been delivered again. Nobody gets the record for that long.
 // It never shortens a lock or a delay, and the record stays with the member that has it. The result is Held if
 // that has worked, but the caller must not acknowledge the record. With the lock None nothing changes.
 func (p *Partition) Prolong(now time.Time, offset int64, lock time.Duration, terms Terms) Standing {
@@ -135,7 +157,7 @@ func (p *Partition) Prolong(now time.Time, offset int64, lock time.Duration, ter
 			p.change(offset, offset, func(r *run) { r.notBefore, r.cause = until, r.cause&^onHold })
 		}
 	case r.owner.in.ID != "" || p.StopOf(offset) != 0: // this delivery is about to end
-	case r.since != 0 && time.Duration(p.now-r.since).Truncate(time.Second)+lock > terms.Longest:
+	case p.exceedsMaxLock(r, lock):
 		return TooLong
 	case p.after(lock) > r.lock:
 		p.noteProlonged(r, offset, p.after(lock))
@@ -179,7 +201,7 @@ func (p *Partition) Renew(now time.Time, member string, lock time.Duration, toke
 			continue
 		}
 		has = append(has, Delivery{First: s.first, Last: s.last, Deliveries: p.runs.at(s.first).deliveries})
-		p.acknowledge(s.first, s.last, Renew, &Options{Lock: lock})
+		p.acknowledge(s.first, s.last, Extend, &Options{Lock: lock})
 	}
 	return has, len(has) == 0 || p.awaitAll(token)
 }
@@ -200,7 +222,7 @@ func (p *Partition) Clear(now time.Time, last int64, token any) (done bool) {
 func (p *Partition) ReturnAll(now time.Time, member string) {
 	p.Tick(now)
 	for _, s := range p.owners[holder{member: member}].spans() {
-		p.answer(s.first, s.last, Release, &Options{NotStarted: true})
+		p.answer(s.first, s.last, Return, &Options{})
 	}
 	p.advance()
 }

@@ -13,7 +13,7 @@ func (p *Partition) endLooks() {
 			continue
 		}
 		for _, s := range o.spans() {
-			p.answer(s.first, s.last, Release, &Options{NotStarted: true})
+			p.answer(s.first, s.last, Return, &Options{})
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestMemoryOfDelayedRecords(t *testing.T) {
 				t.Fatalf("nothing can be read behind offset %d", p.End())
 			}
 			for _, d := range p.Acquire(now, "a", Reading{first, b.Last + 1, []Read{b}}, Limits{MaxRecords: 500}) {
-				if _, err := p.Acknowledge(now, "a", []Acknowledgement{{First: d.First, Last: d.Last, Types: []Type{Accept}}}, nil); err != nil {
+				if _, err := p.Acknowledge(now, "a", []Acknowledgement{{First: d.First, Last: d.Last, Verdicts: []Verdict{Ack}}}, nil); err != nil {
 					t.Fatal(err)
 				}
 			}

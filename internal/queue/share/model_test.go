@@ -20,6 +20,7 @@ type modelRecord struct {
 	losses          int                 // workers that were lost in a row
 	shuttingDown    bool                // its member has said so
 	alone           bool                // its member has confirmed that it has no other job
+	notAlone        bool                // its member has withdrawn that at this leader
 	outlived        bool                // its member has answered after it had run for too long
 	past            []queuewire.Attempt // only outcome and Counted are set
 	member          string
@@ -302,6 +303,7 @@ func (m *model) fetch() {
 			r.shuttingDown = false
 			r.outlived = false
 			r.alone = false
+			r.notAlone = false
 			if (limits.ReportsStarts || d.Losses > 0) && !m.cfg.NoRenewal {
 				r.began = time.Time{}
 			}
@@ -466,6 +468,12 @@ func (m *model) giveUp(offset int64) {
 	}
 }
 
+var (
+	modelExtensions = []Verdict{Extend, ExtendStarted, ExtendAlone, ExtendNotAlone, ExtendInShutdown, Abandon}
+	// modelVerdicts has the common verdicts twice.
+	modelVerdicts = append([]Verdict{Ack, Release, Reject, Snooze, Gap, Ack, Release, Reject, Return, Snooze, Skip, Interrupt, HandBack, ExtendAlone}, modelExtensions...)
+)
+
 func (m *model) acknowledge() {
 	m.p.Tick(m.now)
 	m.time()
@@ -478,14 +486,16 @@ func (m *model) acknowledge() {
 		first, member = offset, m.records[offset].member
 	}
 	last := first + rapid.Int64Range(0, 6).Draw(m.t, "more")
-	types := []Type{rapid.SampledFrom([]Type{Accept, Release, Reject, Renew, Snooze}).Draw(m.t, "type")}
+	types := []Verdict{rapid.SampledFrom(modelVerdicts).Draw(m.t, "verdict")}
 	if rapid.Bool().Draw(m.t, "type each") {
 		for range last - first {
-			types = append(types, Type(rapid.IntRange(0, 4).Draw(m.t, "type")))
+			types = append(types, rapid.SampledFrom(modelVerdicts).Draw(m.t, "verdict"))
 		}
 	}
-	shuttingDown := rapid.IntRange(0, 2).Draw(m.t, "shutting down") == 0
-	mine := last < m.p.End() && (shuttingDown || !m.cfg.NoRenewal || !slices.Contains(types, Renew))
+	refused := m.cfg.NoRenewal && slices.ContainsFunc(types, func(v Verdict) bool {
+		return slices.Contains(modelExtensions, v) && v != ExtendInShutdown && v != Abandon
+	})
+	mine := last < m.p.End() && !refused
 	for offset := first; offset <= last && mine; offset++ {
 		mine = m.records[offset].status == Acquired && m.records[offset].member == member
 	}
@@ -494,14 +504,10 @@ func (m *model) acknowledge() {
 		Delay: rapid.SampledFrom([]time.Duration{0, 0, None, 45 * time.Second}).Draw(m.t, "delay"),
 		Lock:  rapid.SampledFrom([]time.Duration{0, None, 10 * time.Second, 2 * time.Minute}).Draw(m.t, "lock"),
 
-		Reason:     rapid.SampledFrom([]string{"", "timeout", "no such user"}).Draw(m.t, "reason"),
-		NotStarted: rapid.IntRange(0, 3).Draw(m.t, "not started") == 0,
+		Reason: rapid.SampledFrom([]string{"", "timeout", "no such user"}).Draw(m.t, "reason"),
 	}
-	options.Interrupted = rapid.IntRange(0, 3).Draw(m.t, "interrupted") == 0
-	options.ShuttingDown = shuttingDown
-	options.Alone = rapid.IntRange(0, 2).Draw(m.t, "alone") == 0
 	options.Ran = rapid.SampledFrom([]time.Duration{0, 0, time.Second, 25 * time.Second}).Draw(m.t, "ran")
-	acks := []Acknowledgement{{First: first, Last: last, Types: types, Options: options}}
+	acks := []Acknowledgement{{First: first, Last: last, Verdicts: types, Options: options}}
 	done, err := m.p.Acknowledge(m.now, member, acks, m.token)
 	if mine && m.isStopped(acks[0], err) {
 		if rapid.Bool().Draw(m.t, "all or none") {
@@ -522,15 +528,16 @@ func (m *model) acknowledge() {
 		if m.answerStopped(first+i, t, options) {
 			continue
 		}
-		if t == Snooze {
-			m.snooze(first+i, options)
+		if t == Snooze || t == Skip {
+			m.snooze(first+i, t, options)
 			continue
 		}
-		if t == Renew && options.Lock == None {
+		extends := slices.Contains(modelExtensions, t)
+		if extends && options.Lock == None {
 			m.release(first+i, None)
 			continue
 		}
-		if t == Renew {
+		if extends {
 			lock := options.Lock
 			if lock == 0 {
 				lock = m.cfg.LockDuration
@@ -538,18 +545,19 @@ func (m *model) acknowledge() {
 			if !m.cfg.NoRenewal {
 				r.at = m.now.Add(lock)
 			}
-			if options.ShuttingDown && options.Interrupted && !m.cfg.RecordsAttempts && r.deliveries > r.interruptions {
+			if t == Abandon && !m.cfg.RecordsAttempts && r.deliveries > r.interruptions {
 				r.interruptions++
 			}
-			r.alone = r.alone || options.Alone
-			r.shuttingDown = r.shuttingDown || options.ShuttingDown && m.cfg.RecordsAttempts
+			r.notAlone = r.notAlone || t == ExtendNotAlone
+			r.alone = !r.notAlone && (r.alone || t == ExtendAlone)
+			r.shuttingDown = r.shuttingDown || (t == ExtendInShutdown || t == Abandon) && m.cfg.RecordsAttempts
 			r.lockStored = false
 			m.storeLocks(first + i)
 			continue
 		}
 		r.lockStored = false
 		switch t {
-		case Accept:
+		case Ack:
 			r.status, r.stored = Acknowledged, false
 		case Gap:
 			r.status, r.stored = Acknowledged, false
@@ -557,12 +565,14 @@ func (m *model) acknowledge() {
 			r.stored = false
 			m.account(first+i, queuewire.OutcomeRejected, true)
 			m.giveUp(first + i)
-		case Release:
-			if options.Interrupted {
-				m.interrupt(first+i, options.Delay)
-				continue
-			}
-			if options.NotStarted && first+i >= m.log {
+		case Interrupt:
+			m.interrupt(first+i, options.Delay)
+			continue
+		case HandBack:
+			m.interrupt(first+i, None)
+			continue
+		default:
+			if t == Return && first+i >= m.log {
 				r.status, r.stored, r.at = Available, false, time.Time{}
 				m.account(first+i, queuewire.OutcomeNotStarted, false)
 				break
@@ -760,6 +770,7 @@ func (m *model) fail() {
 			r.interruptions = int(b.Interruptions)
 			r.losses = int(b.Losses)
 			r.alone = b.Attempt.Alone
+			r.notAlone = false
 			r.shuttingDown = b.Attempt.ShuttingDown
 			r.past = outcomesOf(b.History)
 			r.rescheduled, r.failure = b.Cause.isRescheduled(), b.Reason
@@ -830,7 +841,7 @@ func (m *model) drain() {
 		}
 		read := m.reading(first, last, len(m.batches))
 		for _, d := range m.p.Acquire(m.now, "d", read, Limits{MaxRecords: 10}) {
-			if _, err := m.p.Acknowledge(m.now, "d", []Acknowledgement{{First: d.First, Last: d.Last, Types: []Type{Accept}}}, 0); err != nil {
+			if _, err := m.p.Acknowledge(m.now, "d", []Acknowledgement{{First: d.First, Last: d.Last, Verdicts: []Verdict{Ack}}}, 0); err != nil {
 				m.t.Fatalf("a delivery cannot be accepted: %v", err)
 			}
 		}
@@ -927,7 +938,7 @@ func TestRenewal(t *testing.T) {
 			t.Fatalf("%+v", d)
 		}
 		now = now.Add(20 * time.Second)
-		done, err := p.Acknowledge(now, "a", []Acknowledgement{{Last: 2, Types: []Type{Renew}}}, nil)
+		done, err := p.Acknowledge(now, "a", []Acknowledgement{{Last: 2, Verdicts: []Verdict{Extend}}}, nil)
 		if (err != nil) != refused || done {
 			t.Errorf("renewal with %v: %v, %v", refused, done, err)
 		}
@@ -945,10 +956,10 @@ func TestRenewalOfAFinishedRecord(t *testing.T) {
 	p.Acquire(now, "other", Reading{To: 1, Batches: []Read{{}}}, Limits{MaxRecords: 1})
 	for _, c := range []struct {
 		member  string
-		says    Type
+		says    Verdict
 		refused bool
-	}{{"other", Accept, false}, {"late", Renew, true}, {"late", Accept, false}} {
-		if _, err := p.Acknowledge(now, c.member, []Acknowledgement{{Types: []Type{c.says}}}, nil); (err != nil) != c.refused {
+	}{{"other", Ack, false}, {"late", Extend, true}, {"late", Ack, false}} {
+		if _, err := p.Acknowledge(now, c.member, []Acknowledgement{{Verdicts: []Verdict{c.says}}}, nil); (err != nil) != c.refused {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

@@ -37,8 +37,8 @@ func TestCopiesAreNotDeliveredTogetherWithOriginals(t *testing.T) {
 		if len(got) != 1 || got[0] != want {
 			t.Fatalf("the member gets %v, want %v", got, want)
 		}
-		l.say("a", want.First, Accept, Options{})
-		l.say("a", want.Last, Accept, Options{})
+		l.say("a", want.First, Ack, Options{})
+		l.say("a", want.Last, Ack, Options{})
 		l.store()
 	}
 }
@@ -89,10 +89,10 @@ func moveAheadAtRandom(t *testing.T, rng *rand.Rand) {
 		case n == 1 && len(locked) == 0:
 			l.failOver()
 		case n < 6 && len(locked) > 0:
-			offset, verdict := locked[0], []Type{Accept, Accept, Release}[rng.IntN(3)]
+			offset, verdict := locked[0], []Verdict{Ack, Ack, Release}[rng.IntN(3)]
 			l.say("a", offset, verdict, Options{})
 			locked = locked[1:]
-			done := func(other int64) bool { return other == offset && verdict == Accept }
+			done := func(other int64) bool { return other == offset && verdict == Ack }
 			open, copies = slices.DeleteFunc(open, done), slices.DeleteFunc(copies, done)
 		default:
 			l.seeAll()
@@ -169,7 +169,7 @@ func TestRecordsOfAKeyAreTakenTogetherUpToACopy(t *testing.T) {
 	l.MoveAhead(l.now, 4, 5, nil)
 	l.seeAll()
 	l.store()
-	takes := func(verdict Type, want ...Delivery) {
+	takes := func(verdict Verdict, want ...Delivery) {
 		t.Helper()
 		got := l.Acquire(l.now, "a", Reading{0, 6, []Read{{First: 0, Last: 5}}}, Limits{MaxRecords: 6, BatchRecords: 6, SameKey: true})
 		if !slices.Equal(got, want) {
@@ -183,6 +183,6 @@ func TestRecordsOfAKeyAreTakenTogetherUpToACopy(t *testing.T) {
 		l.store()
 	}
 	takes(Release, Delivery{First: 0, Last: 0, Deliveries: 1}, Delivery{First: 4, Last: 5, Deliveries: 1})
-	takes(Accept, Delivery{First: 0, Last: 0, Deliveries: 2}, Delivery{First: 4, Last: 5, Deliveries: 2})
-	takes(Accept, Delivery{First: 2, Last: 3, Deliveries: 1})
+	takes(Ack, Delivery{First: 0, Last: 0, Deliveries: 2}, Delivery{First: 4, Last: 5, Deliveries: 2})
+	takes(Ack, Delivery{First: 2, Last: 3, Deliveries: 1})
 }

@@ -15,7 +15,7 @@ func TestRecordBelowTheStoredStartLeavesItsLine(t *testing.T) {
 		return Reading{To: last + 1, Batches: []Read{{Last: last, Keys: []Keyed{{0, 7}, {2, 7}}}}}
 	}
 	p.Acquire(now, "a", log(0), Limits{MaxRecords: 1})
-	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Types: []Type{Accept}}}, nil); err != nil {
+	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Verdicts: []Verdict{Ack}}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	p.Flush()
@@ -38,7 +38,7 @@ func TestRecordStaysFinishedWhenTheStartMovesBackOverIt(t *testing.T) {
 	p := New(now, cfg, State{})
 	log := Reading{To: 3, Batches: []Read{{Last: 2, Keys: []Keyed{{1, 7}, {2, 7}}}}}
 	p.Acquire(now, "a", log, Limits{MaxRecords: 2})
-	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Last: 1, Types: []Type{Accept}}}, nil); err != nil {
+	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Last: 1, Verdicts: []Verdict{Ack}}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	for write, want := range [][]Delivery{{{First: 2, Last: 2, Deliveries: 1}}, {{First: 0, Last: 0, Deliveries: 1}, {First: 2, Last: 2, Deliveries: 1}}} {
@@ -64,7 +64,7 @@ func TestNextOfAKeyWaitsForTheStoredStart(t *testing.T) {
 	p.Acquire(now, "a", log, Limits{MaxRecords: 1})
 	p.KeepLocks(now, nil)
 	p.Flush()
-	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Types: []Type{Accept}}}, nil); err != nil {
+	if _, err := p.Acknowledge(now, "a", []Acknowledgement{{Verdicts: []Verdict{Ack}}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	p.Written(now)

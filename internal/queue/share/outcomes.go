@@ -9,26 +9,31 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// Every delivery ends in endAttempt, with one outcome. The table below is the only place that says what an outcome
+// Every delivery ends in endAttempt, with one verdict. The table below is the only place that says what a verdict
 // means for the record.
 
 // rule is a row of the table.
 type rule struct {
-	fate  fate
-	limit limitKind
+	outcome queuewire.Outcome // as the history shows it
+	fate    fate
+	limit   limitKind
 	// backoff says that the record waits before its retry, and may go behind the others (behind.go). An
 	// acknowledgement with a delay of its own overrides the wait.
 	backoff bool
 	losses  lossChange
+	inPlace bool // a snoozed record does not go behind the others
+	untried bool // the job has not run, so the history has no entry
 }
 
 // fate is what becomes of the record.
 type fate uint8
 
 const (
-	retried      fate = iota // unless it has reached a limit; then it becomes a dead letter
-	finished                 // it is never delivered again
-	deadLettered             // at once
+	kept          fate = iota + 1 // the delivery continues
+	retried                       // unless it has reached a limit; then it becomes a dead letter
+	finished                      // it is never delivered again
+	deadLettered                  // at once
+	inTransaction                 // the end of the transaction decides
 )
 
 // limitKind is the limit towards which a delivery counts.
@@ -53,19 +58,35 @@ const (
 )
 
 var rules = [...]rule{
-	queuewire.OutcomeSucceeded:   {fate: finished},
-	queuewire.OutcomeCancelled:   {fate: finished},
-	queuewire.OutcomeRejected:    {fate: deadLettered, limit: deliveryLimit},
-	queuewire.OutcomeFailed:      {limit: deliveryLimit, backoff: true, losses: clearLosses},
-	queuewire.OutcomeTimedOut:    {limit: deliveryLimit, backoff: true, losses: clearLosses},
-	queuewire.OutcomeWorkerLost:  {limit: deliveryLimit, backoff: true, losses: addLoss},
-	queuewire.OutcomeInterrupted: {limit: interruptionLimit, backoff: true},
-	queuewire.OutcomeSnoozed:     {limit: noLimit, losses: clearFewLosses},
-	queuewire.OutcomeNotStarted:  {limit: noLimit},
-}
+	Gap:       {outcome: queuewire.OutcomeSucceeded, fate: finished},
+	Ack:       {outcome: queuewire.OutcomeSucceeded, fate: finished},
+	cancelled: {outcome: queuewire.OutcomeCancelled, fate: finished},
+	AckIn:     {fate: inTransaction},
+	Reject:    {outcome: queuewire.OutcomeRejected, fate: deadLettered, limit: deliveryLimit},
 
-// forgivenLoss replaces the row of OutcomeWorkerLost if another record may have caused the loss (Partition.forgives).
-var forgivenLoss = rule{limit: interruptionLimit, losses: addLoss}
+	Release:    {outcome: queuewire.OutcomeFailed, fate: retried, limit: deliveryLimit, backoff: true, losses: clearLosses},
+	timedOut:   {outcome: queuewire.OutcomeTimedOut, fate: retried, limit: deliveryLimit, backoff: true, losses: clearLosses},
+	WorkerLeft: {outcome: queuewire.OutcomeInterrupted, fate: retried, limit: deliveryLimit, backoff: true, losses: clearLosses},
+	WorkerLost: {outcome: queuewire.OutcomeWorkerLost, fate: retried, limit: deliveryLimit, backoff: true, losses: addLoss},
+
+	forgivenLoss: {outcome: queuewire.OutcomeWorkerLost, fate: retried, limit: interruptionLimit, losses: addLoss},
+	Interrupt:    {outcome: queuewire.OutcomeInterrupted, fate: retried, limit: interruptionLimit, backoff: true},
+	HandBack:     {outcome: queuewire.OutcomeInterrupted, fate: retried, limit: interruptionLimit},
+
+	Snooze:      {outcome: queuewire.OutcomeSnoozed, fate: retried, losses: clearFewLosses},
+	Excuse:      {outcome: queuewire.OutcomeSnoozed, fate: retried, losses: clearFewLosses},
+	Postpone:    {outcome: queuewire.OutcomeSnoozed, fate: retried, losses: clearFewLosses, inPlace: true},
+	Skip:        {outcome: queuewire.OutcomeSnoozed, fate: retried, losses: clearFewLosses, untried: true},
+	SkipInPlace: {outcome: queuewire.OutcomeSnoozed, fate: retried, losses: clearFewLosses, untried: true, inPlace: true},
+	Return:      {outcome: queuewire.OutcomeNotStarted, fate: retried, untried: true},
+
+	Extend:           {fate: kept},
+	ExtendStarted:    {fate: kept},
+	ExtendAlone:      {fate: kept},
+	ExtendNotAlone:   {fate: kept},
+	ExtendInShutdown: {fate: kept},
+	Abandon:          {fate: kept},
+}
 
 // Deliveries that count towards the interruption limit stay in the delivery count, because their work may be repeated.
 const (
@@ -111,25 +132,23 @@ func (p *Partition) usedUp(r *run) bool {
 }
 
 // endAttempt ends the delivery of the acquired records from first to last.
-func (p *Partition) endAttempt(first, last int64, outcome queuewire.Outcome, o *Options) {
-	if rules[outcome].fate == finished {
+func (p *Partition) endAttempt(first, last int64, v Verdict, o *Options) {
+	if rules[v].fate == finished {
 		p.change(first, last, (*run).finish)
 		return
 	}
 	for offset := first; offset <= last; {
 		r := p.runs.at(offset)
 		s := span{offset, min(r.last, last)}
-		row := &rules[outcome]
-		if outcome == queuewire.OutcomeWorkerLost && p.forgives(r) {
-			row = &forgivenLoss
-		} else if outcome == queuewire.OutcomeInterrupted && o.Counts {
-			row = &rules[queuewire.OutcomeFailed]
+		row := &rules[v]
+		if v == WorkerLost && p.forgives(r) {
+			row = &rules[forgivenLoss]
 		}
-		p.account(s, outcome, row, o)
+		p.account(s, row, o)
 		if row.fate == deadLettered {
 			p.giveUp(s.first, s.last, Rejected, o.Reason)
 		} else {
-			p.retry(s, outcome, row, o)
+			p.retry(s, row, o)
 		}
 		offset = s.last + 1
 	}
@@ -137,7 +156,7 @@ func (p *Partition) endAttempt(first, last int64, outcome queuewire.Outcome, o *
 
 // account applies a row to the counts of the records s, which are in one run, and adds the attempt to their history.
 // The caller changes their state next, which causes the write.
-func (p *Partition) account(s span, outcome queuewire.Outcome, row *rule, o *Options) {
+func (p *Partition) account(s span, row *rule, o *Options) {
 	p.changeInMemory(s.first, s.last, func(r *run) {
 		switch row.limit {
 		case noLimit:
@@ -147,26 +166,25 @@ func (p *Partition) account(s span, outcome queuewire.Outcome, row *rule, o *Opt
 		case deliveryLimit: // Acquire has counted it
 		}
 		p.noteLosses(r, row.losses)
-		untried := outcome == queuewire.OutcomeNotStarted || outcome == queuewire.OutcomeSnoozed && o.NotStarted
-		if !untried && !r.owner.looks {
-			p.record(r, outcome, row.limit == deliveryLimit, o)
+		if !row.untried && !r.owner.looks {
+			p.record(r, row.outcome, row.limit == deliveryLimit, o)
 		}
 	})
 }
 
 // noteShutdown applies a renewal by a member that shuts down. Supervisors kill a process whose handlers take too long
 // to return, and that is still a deploy and not a crash.
-func (p *Partition) noteShutdown(r *run, o *Options) {
+func (p *Partition) noteShutdown(r *run, v Verdict) {
 	switch {
 	case p.cfg.RecordsAttempts:
 		r.shuttingDown = true
-	case o.Interrupted && r.attempts() > 0: // release 0.5 can only store the count, so it is raised in advance
+	case v == Abandon && r.attempts() > 0: // release 0.5 can only store the count, so it is raised in advance
 		r.interruptions = min(r.interruptions+1, MaxInterruptions)
 	}
 }
 
 // retry makes the records s of one run available again, or gives them up if they have reached a limit.
-func (p *Partition) retry(s span, outcome queuewire.Outcome, row *rule, o *Options) {
+func (p *Partition) retry(s span, row *rule, o *Options) {
 	p.released = p.round
 	if s.first < p.logStart {
 		last := min(s.last, p.logStart-1)
@@ -180,9 +198,9 @@ func (p *Partition) retry(s span, outcome queuewire.Outcome, row *rule, o *Optio
 	r := p.runs.at(s.first)
 	expired := r.expired
 	if row.limit != noLimit && p.usedUp(r) && !p.cfg.LimitAtTake {
-		p.giveUp(s.first, s.last, DeliveryLimitReached, finalReason(r, outcome, o))
+		p.giveUp(s.first, s.last, DeliveryLimitReached, finalReason(r, row.outcome, o))
 	} else {
-		p.requeue(r, s, outcome, row, o)
+		p.requeue(r, s, row, o)
 	}
 	if expired {
 		p.expire(s)
@@ -190,7 +208,8 @@ func (p *Partition) retry(s span, outcome queuewire.Outcome, row *rule, o *Optio
 }
 
 // requeue makes the records s of the run r available, now or after a delay.
-func (p *Partition) requeue(r *run, s span, outcome queuewire.Outcome, row *rule, o *Options) {
+func (p *Partition) requeue(r *run, s span, row *rule, o *Options) {
+	outcome := row.outcome
 	var wait time.Duration
 	behind := false
 	together := r.owner.records > 1
@@ -198,7 +217,7 @@ func (p *Partition) requeue(r *run, s span, outcome queuewire.Outcome, row *rule
 	case outcome == queuewire.OutcomeSnoozed:
 		// No limit ends snoozing, so a few records could otherwise take all the time of the members for ever.
 		wait = max(o.Delay, time.Millisecond)
-		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !o.InPlace && !r.expired
+		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !row.inPlace && !r.expired
 		together = false
 	case row.backoff:
 		wait = o.Delay
@@ -232,7 +251,7 @@ func reasonAfter(r *run, outcome queuewire.Outcome, o *Options) string {
 	switch {
 	case outcome == queuewire.OutcomeFailed, outcome == queuewire.OutcomeTimedOut:
 		return o.Reason
-	case outcome == queuewire.OutcomeSnoozed && o.Refused:
+	case outcome == queuewire.OutcomeSnoozed:
 		return cmp.Or(o.Reason, r.reason)
 	case outcome == queuewire.OutcomeInterrupted && r.interruptions >= interruptionsOfFailure:
 		return cmp.Or(r.lastError(), interruptedText(r.interruptions))
@@ -267,11 +286,11 @@ func (p *Partition) abandon(r *run, counter *int64, why string) {
 	case r.stop != 0 && !mayHaveCrashed:
 		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
 	case r.owner.looks:
-		p.acknowledge(r.first, r.last, Release, &Options{NotStarted: true})
+		p.acknowledge(r.first, r.last, Return, &Options{})
 	case r.shuttingDown && (r.interruptions < killsInShutdown || !p.isolates(&r.owner.worker)):
-		p.acknowledge(r.first, r.last, Release, &Options{Interrupted: true, Delay: None, Reason: why})
+		p.acknowledge(r.first, r.last, HandBack, &Options{Reason: why})
 	default:
 		*counter += r.size()
-		p.endAttempt(r.first, r.last, queuewire.OutcomeWorkerLost, &Options{Reason: why})
+		p.endAttempt(r.first, r.last, WorkerLost, &Options{Reason: why})
 	}
 }

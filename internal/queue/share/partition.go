@@ -79,6 +79,7 @@ type Partition struct {
 	held       int64                // available records that are held back
 	snoozed    int64                // those of them that a member has snoozed
 	stopped    int64                // acquired records whose delivery is stopped
+	cutOff     int64                // acquired records whose push request was cut off (cut_off.go)
 	blocked    int64                // available records that are not held back, but wait for an earlier one with their key, or for the end of the lap
 	prolonged  map[int64]prolonged  // by offset
 
@@ -147,6 +148,7 @@ type owner struct {
 	acceptedBy string
 	memberLeft bool
 	looks      bool // see looks.go
+	pushes     bool // see cut_off.go
 }
 
 // New makes a partition from its stored state. Records between the batches of the state,
@@ -209,6 +211,7 @@ func (p *Partition) runOf(b Batch) run {
 		r.stop = b.Stop
 		r.began = p.after(-max(b.Ran, 0))
 		r.waits = b.Ran < 0
+		p.noteHeard(&r)
 	default:
 		r.notBefore = b.NotBefore.UnixMilli()
 	}

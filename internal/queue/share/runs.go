@@ -16,6 +16,7 @@ type run struct {
 	lock      instant // when the lock of an acquired run ends; 0: it has none
 	since     instant // when it was acquired; 0: not known
 	began     instant // when its running time began, unless it waits; it may be 0 or less
+	cutOffAt  instant // when a pushed run is cut off unless it is renewed; 0 for all other runs
 	started   int64   // when the attempt of an acquired run started, in Unix milliseconds; 0: not known
 	// round is the round of writes that will store this state, or 0 if it is stored already.
 	round      uint64
@@ -37,8 +38,10 @@ type run struct {
 	interruptions int8 // the part of deliveries that does not count for the delivery limit
 	losses        int8 // how many workers in a row were lost while they had it (isolation.go)
 	outlived      bool // its member was heard from after it had run for too long (noteSurvivors)
-	alone         bool // see Options.Alone
-	shuttingDown  bool // see Options.ShuttingDown
+	alone         bool // see ExtendAlone
+	notAlone      bool // see ExtendNotAlone; this is not stored
+	shuttingDown  bool // see ExtendInShutdown
+	cutOff        bool // see cut_off.go
 }
 
 func (r *run) size() int64 { return r.last - r.first + 1 }
@@ -86,6 +89,9 @@ func (r *run) end(s Status) {
 	r.shuttingDown = false
 	r.outlived = false
 	r.alone = false
+	r.notAlone = false
+	r.cutOff = false
+	r.cutOffAt = 0
 	r.cause &^= snoozed
 	if r.expired = false; s != Available {
 		r.blocked = false
@@ -230,6 +236,9 @@ func (p *Partition) sum(r *run, times int64) {
 	case r.status == Acquired:
 		if r.stop != 0 {
 			p.stopped += records
+		}
+		if r.cutOff {
+			p.cutOff += records
 		}
 		if r.owner.records += records; !r.renewed {
 			r.owner.unrenewed += records

@@ -71,7 +71,7 @@ func TestBatchesOfAKeyAtRandom(t *testing.T) {
 			case step == 2:
 				l.failOver()
 			case r.status == Acquired && step == 3:
-				l.say("a", offset, Accept, Options{})
+				l.say("a", offset, Ack, Options{})
 				r.status = Acknowledged
 			case r.status == Acquired:
 				l.say("a", offset, Release, Options{})

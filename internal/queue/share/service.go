@@ -67,13 +67,30 @@ const (
 // GatewayLeaseBits is how many bits the number of a gateway's lease has. Those of takes are larger.
 const GatewayLeaseBits = 40
 
+// PushLease is the bit of a lease's number which says that the broker's own pusher has the lease.
+const PushLease = 1 << 63
+
+// LeaseNumber returns the number in the name of a lease.
+func LeaseNumber(member string) (_ uint64, isLease bool) {
+	text, isLease := strings.CutPrefix(member, queuewire.LeasePrefix)
+	if !isLease {
+		return 0, false
+	}
+	number, err := strconv.ParseUint(text, 36, 64)
+	return number, err == nil
+}
+
+func isPushLease(member string) bool {
+	number, isLease := LeaseNumber(member)
+	return isLease && number&PushLease != 0
+}
+
 // KindOf returns the kind of a member.
 func KindOf(member string) OwnerKind {
-	number, isLease := strings.CutPrefix(member, queuewire.LeasePrefix)
-	if !isLease {
+	if !strings.HasPrefix(member, queuewire.LeasePrefix) {
 		return Member
 	}
-	if n, err := strconv.ParseUint(number, 36, 64); err == nil && n>>GatewayLeaseBits == 0 {
+	if number, isLease := LeaseNumber(member); isLease && number>>GatewayLeaseBits == 0 {
 		return Gateway
 	}
 	return Take

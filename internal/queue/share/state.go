@@ -99,8 +99,8 @@ type Batch struct {
 type OpenAttempt struct {
 	Worker        Worker
 	StartedMillis int64 // since 1970
-	ShuttingDown  bool  // see Options.ShuttingDown
-	Alone         bool  // see Options.Alone
+	ShuttingDown  bool  // see ExtendInShutdown
+	Alone         bool  // see ExtendAlone
 }
 
 // HasAttempts reports whether the batch has fields that only the packed format can store.

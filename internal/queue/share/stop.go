@@ -2,6 +2,7 @@ package share
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,9 +23,9 @@ const (
 	Cancelled Stop = 2 // its record is finished
 )
 
-// Refuses reports whether a member must be told that an acknowledgement of type t has not had its effect.
-func (s Stop) Refuses(t Type) bool {
-	return s != 0 && (t == Renew || t == AcceptIn) || s == Overran && (t == Accept || t == Snooze)
+// Refuses reports whether a member must be told that its verdict has not had its effect.
+func (s Stop) Refuses(v Verdict) bool {
+	return s != 0 && (v.Extends() || v == AckIn) || s == Overran && (v == Ack || v.snoozes())
 }
 
 func (s Stop) text() string {
@@ -107,16 +108,17 @@ func (p *Partition) ran(r *run) time.Duration {
 	return max(time.Duration(p.now-r.began).Truncate(time.Millisecond), time.Millisecond)
 }
 
-// noteStarts applies Options.Ran of acknowledgements that have passed the check. A member cannot move
+// noteStarts applies the starts that acknowledgements report, after these have passed the check. A member cannot move
 // a start to a later time.
 func (p *Partition) noteStarts(acks []Acknowledgement) {
 	noted := false
 	for i := range acks {
 		a := &acks[i]
-		if a.Options.Ran <= 0 || a.Last < p.start {
+		ran := max(a.Options.Ran, 0)
+		if ran == 0 && !slices.ContainsFunc(a.Verdicts, Verdict.starts) || a.Last < p.start {
 			continue
 		}
-		began := p.after(-a.Options.Ran)
+		began := p.after(-ran)
 		p.changeInMemory(max(a.First, p.start), a.Last, func(r *run) {
 			if r.waits || began < r.began {
 				r.began = began
@@ -147,7 +149,7 @@ func (p *Partition) checkStops(acks []Acknowledgement) *Error {
 		a := &acks[i]
 		for first, last := range a.sameType() {
 			for r := range overlapping(p.runs.at, max(first, p.start), last) {
-				if r.stop.Refuses(a.Types[a.index(first)]) {
+				if r.stop.Refuses(a.Verdicts[a.index(first)]) {
 					return &Error{Stopped, fmt.Sprintf("offset %d: %s", max(first, r.first), r.stop.text())}
 				}
 			}
@@ -157,21 +159,21 @@ func (p *Partition) checkStops(acks []Acknowledgement) *Error {
 }
 
 // answer is acknowledge for records of which some may be stopped.
-func (p *Partition) answer(first, last int64, t Type, o *Options) {
+func (p *Partition) answer(first, last int64, v Verdict, o *Options) {
 	for p.stopped > 0 && first <= last {
 		r := p.runs.at(first)
 		end := min(r.last, last)
 		switch {
-		case r.stop == 0, o.Deaf && t == Renew && r.stop == Cancelled && !p.exceedsMaxRunning(r), o.Deaf && t == Accept && r.stop == Overran:
-			p.acknowledge(first, end, t, o)
-		case o.Deaf && t == Renew:
+		case r.stop == 0, o.Deaf && v.Extends() && r.stop == Cancelled && !p.exceedsMaxRunning(r), o.Deaf && v == Ack && r.stop == Overran:
+			p.acknowledge(first, end, v, o)
+		case o.Deaf && v.Extends():
 			p.renewOnce(r, span{first, end})
-		case t != Renew || o.Lock == None:
-			p.endStopped(r, span{first, end}, t, o)
+		case !v.Extends() || o.Lock == None:
+			p.endStopped(r, span{first, end}, v, o)
 		}
 		first = end + 1
 	}
-	p.acknowledge(first, last, t, o)
+	p.acknowledge(first, last, v, o)
 }
 
 // renewOnce gives the worker of a record that has run for too long one lock duration to answer, as other workers
@@ -187,29 +189,29 @@ func (p *Partition) renewOnce(r *run, s span) {
 	})
 }
 
-// endStopped ends the stopped delivery of the records s of the run r, after an acknowledgement of type t.
-func (p *Partition) endStopped(r *run, s span, t Type, o *Options) {
+// endStopped ends the stopped delivery of the records s of the run r, after the member's verdict.
+func (p *Partition) endStopped(r *run, s span, v Verdict, o *Options) {
 	records := s.last - s.first + 1
 	switch {
 	case r.stop == Cancelled:
 		p.counters.Cancelled += records
-		p.endAttempt(s.first, s.last, queuewire.OutcomeCancelled, o)
-	case t == Release && o.NotStarted: // the time was spent in a prefetch
-		p.acknowledge(s.first, s.last, t, o)
-	case t == Snooze && o.Excused:
+		p.endAttempt(s.first, s.last, cancelled, o)
+	case v == Return: // the time was spent in a prefetch
+		p.acknowledge(s.first, s.last, v, o)
+	case v == Excuse:
 		p.counters.Overran += records
-		p.endAttempt(s.first, s.last, queuewire.OutcomeSnoozed, o)
-	case t == Reject:
+		p.endAttempt(s.first, s.last, v, o)
+	case v == Reject:
 		p.counters.Overran += records
 		reason := strings.TrimSuffix(queuewire.RanTooLong+"; "+o.Reason, "; ")
-		p.endAttempt(s.first, s.last, queuewire.OutcomeRejected, &Options{Reason: reason, Error: o.Error})
+		p.endAttempt(s.first, s.last, v, &Options{Reason: reason, Error: o.Error})
 	default:
 		p.counters.Overran += records
 		failure := Options{Reason: queuewire.RanTooLong}
 		failure.Error.Stack = o.Error.Stack // it may show where the handler hung
-		if t == Release && !o.Interrupted || t == Snooze {
+		if v == Release || v.snoozes() {
 			failure.Delay = o.Delay
 		}
-		p.endAttempt(s.first, s.last, queuewire.OutcomeTimedOut, &failure)
+		p.endAttempt(s.first, s.last, timedOut, &failure)
 	}
 }

@@ -69,15 +69,18 @@ func (m *model) cancel() {
 // isStopped applies the start that a member reports for its own records, and checks that it is refused for
 // exactly those stops of which it must hear.
 func (m *model) isStopped(a Acknowledgement, err *Error) (stopped bool) {
+	starts := a.Options.Ran > 0 || slices.ContainsFunc(a.Verdicts, func(v Verdict) bool {
+		return v == ExtendStarted || v == ExtendAlone || v == ExtendNotAlone
+	})
 	for offset := a.First; offset <= a.Last; offset++ {
 		r := &m.records[offset]
-		if began := m.now.Add(-a.Options.Ran); a.Options.Ran > 0 && (r.began.IsZero() || began.Before(r.began)) {
+		if began := m.now.Add(-a.Options.Ran); starts && (r.began.IsZero() || began.Before(r.began)) {
 			r.began = began
 		}
 		m.overrun(offset)
 		r.outlived = r.stop == Overran
-		t := a.Types[a.index(offset)]
-		stopped = stopped || r.stop != 0 && t == Renew || r.stop == Overran && (t == Accept || t == Snooze)
+		t := a.Verdicts[a.index(offset)]
+		stopped = stopped || r.stop != 0 && slices.Contains(modelExtensions, t) || r.stop == Overran && (t == Ack || t == Snooze || t == Skip)
 	}
 	if stopped != (err != nil && err.Kind == Stopped) {
 		m.t.Fatalf("%+v is answered with %v; a stop refuses it: %v", a, err, stopped)
@@ -86,13 +89,13 @@ func (m *model) isStopped(a Acknowledgement, err *Error) (stopped bool) {
 }
 
 // answerStopped applies an acknowledgement, and returns true, if a stop changes its meaning.
-func (m *model) answerStopped(offset int64, t Type, o Options) bool {
+func (m *model) answerStopped(offset int64, t Verdict, o Options) bool {
 	r := &m.records[offset]
 	switch {
-	case r.stop == 0, r.stop == Overran && (t == Reject || t == Release && o.NotStarted):
+	case r.stop == 0, r.stop == Overran && (t == Reject || t == Return):
 		return false
-	case t == Renew && o.Lock != None:
-	case t == Release && !o.Interrupted, t == Snooze:
+	case slices.Contains(modelExtensions, t) && o.Lock != None:
+	case t == Release, t == Snooze, t == Skip:
 		m.release(offset, o.Delay)
 	default:
 		m.release(offset, 0)
@@ -100,7 +103,7 @@ func (m *model) answerStopped(offset int64, t Type, o Options) bool {
 	return true
 }
 
-func (m *model) snooze(offset int64, o Options) {
+func (m *model) snooze(offset int64, t Verdict, o Options) {
 	r := &m.records[offset]
 	r.stored, r.lockStored = false, false
 	m.round = append(m.round, offset)
@@ -112,7 +115,7 @@ func (m *model) snooze(offset int64, o Options) {
 	r.at = m.now.Add(max(o.Delay, time.Millisecond))
 	past := r.past
 	m.account(offset, queuewire.OutcomeSnoozed, false)
-	if o.NotStarted {
+	if t == Skip {
 		r.past = past
 	}
 	if m.cfg.BehindAfter > 0 && !m.cfg.Ordered {

@@ -42,6 +42,9 @@ func (p *Partition) timerOf(r *run) (*timers, timer) {
 		if at, ok := p.overrunsAt(r); ok {
 			next = min(next, at)
 		}
+		if r.cutOffAt != 0 {
+			next = min(next, r.cutOffAt)
+		}
 		return p.locks, timer{int64(next), r.first}
 	case r.held():
 		return p.delays, timer{r.notBefore, r.first}
@@ -116,6 +119,8 @@ func (p *Partition) tickLocks() {
 		switch {
 		case p.overruns(r):
 			p.stop(r.first, r.last, Overran)
+		case r.lock > p.now && r.cutOffAt != 0 && r.cutOffAt <= p.now:
+			p.markCutOff(r)
 		case r.lock > p.now:
 			p.storeLocks(r.first, r.last)
 		default:

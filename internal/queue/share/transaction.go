@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // A member can acknowledge records in a transaction of a producer. From then on the transaction
@@ -80,14 +78,14 @@ func (p *Partition) EndTransaction(now time.Time, e End, token any) (done bool) 
 			continue
 		}
 		o := p.owners[holder{in: in}]
-		aborted := queuewire.OutcomeFailed
+		aborted := Release
 		if o.memberLeft && p.isolates(&o.worker) {
-			aborted = queuewire.OutcomeWorkerLost
+			aborted = WorkerLost
 		}
 		for _, s := range o.spans() {
 			if e.commits(in) {
-				p.count(s.first, s.last, Accept)
-				p.endAttempt(s.first, s.last, queuewire.OutcomeSucceeded, &Options{})
+				p.count(s.first, s.last, Ack)
+				p.endAttempt(s.first, s.last, Ack, &Options{})
 			} else {
 				p.count(s.first, s.last, Release)
 				p.endAttempt(s.first, s.last, aborted, &Options{Reason: reasonAborted})

@@ -27,7 +27,7 @@ func (m *model) acceptIn() {
 		mine = r.status == Acquired && r.stop == 0 && (r.member == member || r.in == in)
 	}
 	m.token++
-	ack := Acknowledgement{First: first, Last: last, Types: []Type{AcceptIn}, Options: Options{Transaction: in}}
+	ack := Acknowledgement{First: first, Last: last, Verdicts: []Verdict{AckIn}, Options: Options{Transaction: in}}
 	done, err := m.p.Acknowledge(m.now, member, []Acknowledgement{ack}, m.token)
 	if (err == nil) != mine || done && err == nil {
 		m.t.Fatalf("%d–%d are accepted in %+v by %s: %v, %v; they are the member's: %v", first, last, in, member, done, err, mine)
@@ -97,7 +97,7 @@ func (m *model) endTransaction() {
 func TestLateWorkerCannotAcceptInTransaction(t *testing.T) {
 	p, now := lateness(t)
 	for range 2 { // before and after it is stored
-		in := Acknowledgement{Types: []Type{AcceptIn}, Options: Options{Transaction: Transaction{ID: "t"}}}
+		in := Acknowledgement{Verdicts: []Verdict{AckIn}, Options: Options{Transaction: Transaction{ID: "t"}}}
 		if _, err := p.Acknowledge(now, "slow", []Acknowledgement{in}, "slow"); err == nil || err.Kind != InvalidRecordState {
 			t.Errorf("it is answered with %+v", err)
 		}
@@ -112,7 +112,7 @@ func TestRepeatedAcceptanceWaits(t *testing.T) {
 	now := time.Now()
 	p := New(now, Config{LockDuration: time.Second, DeliveryLimit: 5, MaxAcquired: 10}, State{})
 	p.Acquire(now, "a", Reading{To: 1, Batches: []Read{{}}}, Limits{MaxRecords: 1})
-	in := []Acknowledgement{{Types: []Type{AcceptIn}, Options: Options{Transaction: Transaction{ID: "t"}}}}
+	in := []Acknowledgement{{Verdicts: []Verdict{AckIn}, Options: Options{Transaction: Transaction{ID: "t"}}}}
 	for i, flying := range []bool{false, true} {
 		if done, err := p.Acknowledge(now, "a", in, i); done || err != nil {
 			t.Fatalf("time %d: %v, %v", i, done, err)
@@ -134,13 +134,13 @@ func TestRepeatedAcceptanceWaits(t *testing.T) {
 	}
 }
 
-// Types and transactions have to fit.
+// Verdicts and transactions have to fit.
 func TestAcceptanceNeedsTransaction(t *testing.T) {
 	now := time.Now()
 	p := New(now, Config{LockDuration: time.Second, MaxAcquired: 10}, State{})
 	p.Acquire(now, "a", Reading{To: 1, Batches: []Read{{}}}, Limits{MaxRecords: 1})
 	for _, a := range []Acknowledgement{
-		{Types: []Type{AcceptIn}}, {Types: []Type{6}}, {Types: []Type{Accept}, Options: Options{Transaction: Transaction{ID: "t"}}},
+		{Verdicts: []Verdict{AckIn}}, {Verdicts: []Verdict{6}}, {Verdicts: []Verdict{Ack}, Options: Options{Transaction: Transaction{ID: "t"}}},
 	} {
 		if _, err := p.Acknowledge(now, "a", []Acknowledgement{a}, nil); err == nil || err.Kind != InvalidRequest {
 			t.Errorf("%+v is answered with %+v", a, err)

@@ -1,10 +1,6 @@
 package share
 
-import (
-	"time"
-
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-)
+import "time"
 
 // To find out what other rules would remove, the caller runs them on a copy of the partition. So no rule is written twice.
 
@@ -110,7 +106,7 @@ func (t *Trial) ReleaseAll() {
 		}
 	}
 	for _, s := range held {
-		t.endAttempt(s.first, s.last, queuewire.OutcomeFailed, &Options{})
+		t.endAttempt(s.first, s.last, Release, &Options{})
 	}
 }
 

@@ -21,7 +21,7 @@ func (l *leader) seeAll() {
 func (l *leader) work(records int) (offsets []int64) {
 	for range records {
 		for _, offset := range l.take("a", 1) {
-			l.say("a", offset, Accept, Options{})
+			l.say("a", offset, Ack, Options{})
 			offsets = append(offsets, offset)
 		}
 		l.store()
@@ -82,7 +82,7 @@ func TestLongTurnsAreCharged(t *testing.T) {
 	for got[true] < 300 {
 		for _, offset := range l.take("a", 100) {
 			got[quiet(offset)]++
-			l.say("a", offset, Accept, Options{})
+			l.say("a", offset, Ack, Options{})
 		}
 		if l.store(); got[false] > got[true]+100 || got[true] > got[false]+100 {
 			t.Fatalf("the keys have got %v", got)
@@ -100,7 +100,7 @@ func TestIndexShrinksWithTheBacklog(t *testing.T) {
 		}
 		for offsets := l.take("a", 1000); offsets != nil; offsets = l.take("a", 1000) {
 			for _, offset := range offsets {
-				l.say("a", offset, Accept, Options{})
+				l.say("a", offset, Ack, Options{})
 			}
 			l.store()
 		}

@@ -13,6 +13,7 @@ type Info struct {
 	Cause         Cause
 	Reason        string
 	Stop          Stop // of acquired records
+	CutOff        bool // they are acquired, but their push request was cut off (cut_off.go)
 	InTransaction bool // they are acknowledged in a transaction that is open
 }
 
@@ -90,7 +91,7 @@ func (p *Partition) Look(now time.Time, from int64, most int) []Info {
 }
 
 func (p *Partition) infoOf(r *run) Info {
-	i := Info{First: r.first, Last: r.last, Status: r.status, Deliveries: r.deliveries, Cause: r.cause, Reason: r.reason, Stop: r.stop}
+	i := Info{First: r.first, Last: r.last, Status: r.status, Deliveries: r.deliveries, Cause: r.cause, Reason: r.reason, Stop: r.stop, CutOff: r.cutOff}
 	switch {
 	case r.lock != 0:
 		i.Until = p.wall(r.lock)

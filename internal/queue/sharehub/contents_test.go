@@ -162,7 +162,7 @@ func TestRedriveBeforeTheDeadLetterIsConfirmed(t *testing.T) {
 		letters := &unanswered{DeadLetters: r.hub.cfg.DeadLetters}
 		r.hub.cfg.DeadLetters = letters
 		r.want("a", 0)
-		r.Acknowledge("a", []share.Acknowledgement{{Types: []share.Type{share.Reject}}}, func(error) {})
+		r.Acknowledge("a", []share.Acknowledgement{{Verdicts: []share.Verdict{share.Reject}}}, func(error) {})
 		time.Sleep(time.Minute) // the pauses between attempts are long by then
 		letters.mended.Store(true)
 		if r.BringBack(t.Context(), 0, 0, 0) != nil {

@@ -36,10 +36,10 @@ func finishAll(t *testing.T, jobs *testLog, store *testStore, dead DeadLetters, 
 		}
 		taken.Release()
 		for _, d := range taken.Deliveries {
-			ack := share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Reject}}
+			ack := share.Acknowledgement{First: d.First, Last: d.Last, Verdicts: []share.Verdict{share.Reject}}
 			for _, offset := range accepted {
 				if offset == d.First {
-					ack.Types[0] = share.Accept
+					ack.Types[0] = share.Ack
 				}
 			}
 			p.Acknowledge("a", []share.Acknowledgement{ack}, func(error) {})

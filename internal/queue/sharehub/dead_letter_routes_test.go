@@ -153,6 +153,6 @@ func rejectAll(t *testing.T, p *Partition) {
 	}
 	taken.Release()
 	for _, d := range taken.Deliveries {
-		p.Acknowledge("a", []share.Acknowledgement{{First: d.First, Last: d.Last, Types: []share.Type{share.Reject}}}, func(error) {})
+		p.Acknowledge("a", []share.Acknowledgement{{First: d.First, Last: d.Last, Verdicts: []share.Verdict{share.Reject}}}, func(error) {})
 	}
 }

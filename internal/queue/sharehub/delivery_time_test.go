@@ -103,7 +103,7 @@ func workOnce(t *testing.T, jobs *testLog, store *testStore) (got []int64, held 
 		taken.Release()
 		for _, d := range taken.Deliveries {
 			stored := make(chan error, 1)
-			p.Acknowledge("a", []share.Acknowledgement{{First: d.First, Last: d.Last, Types: []share.Type{share.Accept}}}, func(err error) { stored <- err })
+			p.Acknowledge("a", []share.Acknowledgement{{First: d.First, Last: d.Last, Verdicts: []share.Verdict{share.Ack}}}, func(err error) { stored <- err })
 			if err := <-stored; err != nil {
 				t.Fatal(err)
 			}

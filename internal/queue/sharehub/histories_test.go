@@ -22,7 +22,7 @@ func TestOutageOfOneQueueLeavesOthersTheirHistories(t *testing.T) {
 			now = now.Add(time.Millisecond)
 			p.limitHistories()
 			s.Acquire(now, "a", share.Reading{From: offset, To: offset + 1, Batches: []share.Read{{First: offset, Last: offset}}}, share.Limits{MaxRecords: 1})
-			nack := share.Acknowledgement{First: offset, Last: offset, Types: []share.Type{share.Release}, Options: failure}
+			nack := share.Acknowledgement{First: offset, Last: offset, Verdicts: []share.Verdict{share.Release}, Options: failure}
 			if _, err := s.Acknowledge(now, "a", []share.Acknowledgement{nack}, nil); err != nil {
 				t.Fatal(err)
 			}

@@ -12,8 +12,8 @@ import (
 
 // A holder is a lease that takes again and again, for the consumers of a gateway (lease.Holder).
 
-// SettleHeld applies acknowledgements of one type each to the records whose locks the member has. Call
-// StoreLease to have that stored. lost has the offsets that were to be renewed, and are not
+// SettleHeld applies acknowledgements of one verdict each to the records whose locks the member has. An Ack also counts
+// late (share.Terms). Call StoreLease to have that stored. lost has the offsets that were to be renewed, and are not
 // the member's. renews is false if the group allows no renewals; they are left out then.
 func (p *Partition) SettleHeld(ctx context.Context, member string, acks []share.Acknowledgement) (lost []int64, renews bool, err error) {
 	if err := p.await(ctx); err != nil {
@@ -33,17 +33,21 @@ func (p *Partition) SettleHeld(ctx context.Context, member string, acks []share.
 	now, renews := p.hub.now(), !p.mu.config.NoRenewal
 	held := make([]share.Acknowledgement, 0, len(acks))
 	for _, a := range acks {
-		renewal := a.Types[0] == share.Renew
+		verdict := a.Verdicts[0]
+		renewal := verdict.Extends()
 		a.Options.Deaf = true
 		for offset, last := a.First, a.Last; offset <= last; offset++ {
-			switch n, has := len(held)-1, p.mu.share.Holds(now, member, offset); {
+			// A holder does not know which delivery it has, but there must have been one.
+			terms := share.Terms{Deliveries: 1, Late: verdict == share.Ack}
+			has := p.mu.share.Stand(now, member, offset, verdict, &a.Options, terms).HasLock()
+			switch n := len(held) - 1; {
 			case renewal && !has:
 				lost = append(lost, offset)
 			case !has, renewal && !renews:
 			case n >= 0 && offset > a.First && held[n].Last+1 == offset:
 				held[n].Last++
 			default:
-				held = append(held, share.Acknowledgement{First: offset, Last: offset, Types: a.Types, Options: a.Options})
+				held = append(held, share.Acknowledgement{First: offset, Last: offset, Verdicts: a.Verdicts, Options: a.Options})
 			}
 		}
 	}

@@ -149,6 +149,8 @@ func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
 		state.Member, state.WaitsFor = "", "it was cancelled, and its worker may still be running it"
 	case j.Stop == share.Overran:
 		state.Failure, state.WaitsFor = queuewire.RanTooLong, "this delivery has failed, and ends when its worker answers or its lock ends"
+	case j.CutOff:
+		state.WaitsFor = "its request was cut off and its handler may still be running, so it waits for the push timeout"
 	case j.AwaitsIsolation:
 		state.WaitsFor = "it has not started: its worker is finishing its other jobs, to run this one alone"
 	case run.State == queuewire.Delayed && j.Cause.IsSnoozed():

@@ -101,7 +101,7 @@ func (p *Partition) ReturnLease(ctx context.Context, member string) error {
 	})
 }
 
-// EndWaits makes the records ready that are snoozed or wait for a retry.
+// EndWaits makes the records ready that are snoozed, cut off or wait for a retry.
 func (p *Partition) EndWaits(ctx context.Context) error {
 	return p.changeDurably(ctx, func(s *share.Partition, _ any) (done bool) {
 		s.EndWaits(p.hub.now())
@@ -109,15 +109,15 @@ func (p *Partition) EndWaits(ctx context.Context) error {
 	})
 }
 
-// Settle applies one type of acknowledgement to those of the records that the member holds, and
+// Settle applies one verdict to those of the records that the member holds, and
 // returns its standing for each, when that is stored. offsets must ascend. fingerprints is nil, or has
 // for each the Fingerprint of the record that a late member means, or 0.
-func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, fingerprints []uint64, t share.Type, o share.Options, terms share.Terms) (standings []share.Standing, err error) {
+func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, fingerprints []uint64, t share.Verdict, o share.Options, terms share.Terms) (standings []share.Standing, err error) {
 	standings = make([]share.Standing, len(offsets))
 	var refused error
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
-		now, types := p.hub.now(), []share.Type{t}
-		terms.Late = terms.Late && (t != share.Renew || !p.mu.config.NoRenewal)
+		now, types := p.hub.now(), []share.Verdict{t}
+		terms.Late = terms.Late && (!t.Extends() || !p.mu.config.NoRenewal)
 		var others map[int64]bool
 		if others, refused = p.otherRecords(now, member, offsets, fingerprints); refused != nil {
 			return true
@@ -129,7 +129,7 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 			terms.Late = terms.Late && !others[offset]
 			standings[i] = s.Stand(now, member, offset, t, &o, terms)
 			if standings[i].HasLock() {
-				acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Types: types, Options: o})
+				acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Verdicts: types, Options: o})
 			} else if lock, ok := lockOf(t, &o); ok && standings[i] == share.Lost {
 				standings[i] = s.Prolong(now, offset, lock, terms)
 				prolonged = prolonged || standings[i] == share.Held
@@ -151,11 +151,11 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 }
 
 // lockOf returns the lock that an acknowledgement asks for, if that is all that it does.
-func lockOf(t share.Type, o *share.Options) (lock time.Duration, ok bool) {
+func lockOf(t share.Verdict, o *share.Options) (lock time.Duration, ok bool) {
 	if t == share.Release && o.Delay == share.None {
 		return share.None, true
 	}
-	return o.Lock, t == share.Renew
+	return o.Lock, t.Extends()
 }
 
 // Fingerprint returns a hash of a record, which is never 0. After a restore or a recovery, new records get the

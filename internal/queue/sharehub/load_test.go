@@ -80,7 +80,7 @@ func (r *rig) want(member string, offsets ...int64) {
 func (r *rig) accept(member string, offsets ...int64) error {
 	var acks []share.Acknowledgement
 	for _, offset := range offsets {
-		acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Types: []share.Type{share.Accept}})
+		acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Verdicts: []share.Verdict{share.Ack}})
 	}
 	stored := make(chan error, 1)
 	r.Acknowledge(member, acks, func(err error) { stored <- err })
@@ -182,7 +182,7 @@ func TestLocksAreHandedOver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.Acknowledge("a", []share.Acknowledgement{{Types: []share.Type{share.Accept}}}, func(err error) { stored <- err })
+		p.Acknowledge("a", []share.Acknowledgement{{Verdicts: []share.Verdict{share.Ack}}}, func(err error) { stored <- err })
 		close(loading)
 		if err := <-stored; err != nil {
 			t.Errorf("the acknowledgement at the new leader: %v", err)

@@ -32,10 +32,10 @@ func TestLogStartPassesRecords(t *testing.T) {
 		taken.Release()
 		return taken.Deliveries
 	}
-	say := func(offset int64, what share.Type, delay time.Duration) {
+	say := func(offset int64, what share.Verdict, delay time.Duration) {
 		t.Helper()
 		done := make(chan error, 1)
-		acks := []share.Acknowledgement{{First: offset, Last: offset, Types: []share.Type{what}, Options: share.Options{Delay: delay}}}
+		acks := []share.Acknowledgement{{First: offset, Last: offset, Verdicts: []share.Verdict{what}, Options: share.Options{Delay: delay}}}
 		p.Acknowledge("a", acks, func(err error) { done <- err })
 		if err := <-done; err != nil {
 			t.Errorf("offset %d: %v", offset, err)
@@ -66,7 +66,7 @@ func TestLogStartPassesRecords(t *testing.T) {
 	jobs.start = 4
 	jobs.mu.Unlock()
 	counts("after the log's start has moved", queuewire.Counts{Ready: 4, Locked: 2})
-	say(0, share.Accept, 0)
+	say(0, share.Ack, 0)
 	say(1, share.Release, 0)
 	counts("when the worker is done", queuewire.Counts{Ready: 4})
 	if d := take(1); len(d) != 1 || d[0] != (share.Delivery{First: 4, Last: 4, Deliveries: 1}) {

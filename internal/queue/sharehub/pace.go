@@ -207,10 +207,10 @@ func (p *Partition) resetPace(now time.Time, name string) {
 func worked(acks []share.Acknowledgement) (records int64) {
 	for i := range acks {
 		a := &acks[i]
-		for _, t := range a.Types {
+		for _, t := range a.Verdicts {
 			switch {
-			case t == share.Renew, t == share.Gap, t == share.Release && a.Options.NotStarted:
-			case len(a.Types) == 1:
+			case t.Extends(), t == share.Gap, t == share.Return:
+			case len(a.Verdicts) == 1:
 				records += a.Last - a.First + 1
 			default:
 				records++

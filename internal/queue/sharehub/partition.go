@@ -408,7 +408,7 @@ func (p *Partition) Current() bool {
 func (p *Partition) Return(member string, deliveries []share.Delivery) {
 	acks := make([]share.Acknowledgement, len(deliveries))
 	for i, d := range deliveries {
-		acks[i] = share.Acknowledgement{First: d.First, Last: d.Last, Types: []share.Type{share.Release}, Options: share.Options{NotStarted: true}}
+		acks[i] = share.Acknowledgement{First: d.First, Last: d.Last, Verdicts: []share.Verdict{share.Return}}
 	}
 	p.Acknowledge(member, acks, func(error) {}) // an error means that the member has lost them anyway
 }

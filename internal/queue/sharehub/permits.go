@@ -171,7 +171,7 @@ func (l *permits) start(k *permit, limit limiter.Limit, n int64) {
 // together. Otherwise partitions could take them from each other for ever. The caller holds mu.
 func (p *Partition) permitted(now time.Time, most int64) int64 {
 	l, s := p.mu.permits, p.mu.share
-	l.now, l.queue.running = now, s.Count(share.Acquired)
+	l.now, l.queue.running = now, s.Running()
 	n := l.spare(&l.queue, l.limits.Queue)
 	if n == 0 && (now.Before(l.retry) || full(&l.queue, l.limits.Queue)) {
 		p.mu.flow.atLimit = true
@@ -392,7 +392,7 @@ func (p *Partition) resumeKeys(l *permits) {
 		s.ResumeKey(key)
 	}
 	l.resume = l.resume[:0]
-	if locked := s.Count(share.Acquired); locked < l.locked && l.limits.Queue.Concurrency > 0 {
+	if locked := s.Running(); locked < l.locked && l.limits.Queue.Concurrency > 0 {
 		// If the free slot is not this partition's to use again, another one may be waiting for it.
 		if l.changed = true; l.queue.slots <= locked {
 			if l.due = true; !l.byRate {
@@ -425,7 +425,7 @@ func (p *Partition) queueLimited() bool {
 		return false
 	}
 	most := l.limits.Queue.Concurrency
-	return most > 0 && p.mu.share.Count(share.Acquired) >= most || p.hub.now().Before(l.retry.Add(stillRefused))
+	return most > 0 && p.mu.share.Running() >= most || p.hub.now().Before(l.retry.Add(stillRefused))
 }
 
 // limited returns how many of the ready jobs wait for a limit. It knows of a limit only since a worker

@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/limiter"
-	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/sorted"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -47,7 +46,7 @@ func (p *Partition) askPermits(l *permits) {
 	if l.stored && (p.leaving.Load() > 0 || p.hub.stopping.Load()) {
 		r.Linger, l.until = 0, time.Time{}
 	}
-	l.now, l.queue.running = now, p.mu.share.Count(share.Acquired)
+	l.now, l.queue.running = now, p.mu.share.Running()
 	l.report(r, limiter.WholeQueue, &l.queue)
 	for key, k := range l.keys {
 		if !l.report(r, key, k) {

@@ -88,7 +88,7 @@ func acceptEach(t *testing.T, hub *Hub, jobs *testLog) (p *Partition, answers ch
 	taken.Release()
 	answers = make(chan error, jobs.HighWatermark())
 	for offset := range jobs.HighWatermark() {
-		p.Acknowledge("a", []share.Acknowledgement{{First: offset, Last: offset, Types: []share.Type{share.Accept}}}, func(err error) { answers <- err })
+		p.Acknowledge("a", []share.Acknowledgement{{First: offset, Last: offset, Verdicts: []share.Verdict{share.Ack}}}, func(err error) { answers <- err })
 	}
 	return p, answers
 }

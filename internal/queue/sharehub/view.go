@@ -110,7 +110,7 @@ func (p *Partition) counts() queuewire.Counts {
 	stable := max(p.committedEnd(), s.End())
 	return queuewire.Counts{
 		Ready: s.Ready() + stable - s.End(), Blocked: s.Blocked() + max(0, p.log.HighWatermark()-stable),
-		Locked: s.Count(share.Acquired), Delayed: s.Held(), Dead: s.Count(share.Archiving), Snoozed: s.Snoozed(),
+		Locked: s.Count(share.Acquired), Delayed: s.Held(), Dead: s.Count(share.Archiving), Snoozed: s.Snoozed(), CutOff: s.CutOff(),
 	}
 }
 

@@ -130,7 +130,7 @@ func (w *exactlyOnce) proceed(one *transactor) {
 }
 
 func (w *exactlyOnce) accept(in share.Transaction, offset int64, token any) bool {
-	ack := share.Acknowledgement{First: offset, Last: offset, Types: []share.Type{share.AcceptIn}, Options: share.Options{Transaction: in}}
+	ack := share.Acknowledgement{First: offset, Last: offset, Verdicts: []share.Verdict{share.AckIn}, Options: share.Options{Transaction: in}}
 	_, err := w.leader.Acknowledge(w.now, in.ID, []share.Acknowledgement{ack}, token)
 	return err == nil
 }

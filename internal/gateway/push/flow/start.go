@@ -118,9 +118,6 @@ func (f *Flow) waitForKey(now time.Time, j Job) Wait {
 	return Wait{Delay: delay.Truncate(firstPause) + firstPause}
 }
 
-// Occupy takes a slot for a request that another Flow has started, and that may still run. End it with CutOff.
-func (f *Flow) Occupy(now time.Time, j Job) *Request { return f.begin(now, j) }
-
 func (f *Flow) begin(now time.Time, j Job) *Request {
 	r := &Request{job: j, began: f.nextEvent(), at: now, probe: f.streak.down, succeeded: f.succeeded, keySucceeded: f.key(j.Key).succeeded}
 	if j.Key != f.reservedFrom {

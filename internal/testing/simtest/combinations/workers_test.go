@@ -164,8 +164,8 @@ func acquiredPlaces(resp *kmsg.ShareFetchResponse) (places []queueapi.Place, _ e
 	return places, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-var kafkaTypes = map[queueapi.Verdict]share.Type{
-	queueapi.Ack: share.Accept, queueapi.Release: share.Release, queueapi.Return: share.Release,
+var kafkaTypes = map[queueapi.Verdict]share.Verdict{
+	queueapi.Ack: share.Ack, queueapi.Release: share.Release, queueapi.Return: share.Release,
 	queueapi.Reject: share.Reject, queueapi.Snooze: share.Snooze,
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue"
 )
 
@@ -28,8 +29,7 @@ func (s *Server) pauseListeners() (resume func(context.Context) error) {
 	}
 	return func(ctx context.Context) error {
 		for _, l := range paused {
-			var lc net.ListenConfig
-			reopened, err := lc.Listen(ctx, "tcp", (*l).Addr().String())
+			reopened, err := gateway.Listen(ctx, (*l).Addr().String())
 			if err != nil {
 				return fmt.Errorf("listen for clients after the upgrade: %w", err)
 			}

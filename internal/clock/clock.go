@@ -41,6 +41,7 @@ type State struct {
 	system   time.Time     // the origin of the system clock at the comparison
 	skew     time.Duration // see Skew
 	compared bool          // a comparison has had a result since the node started
+	majority bool          // a majority of the nodes took part in the latest comparison
 	alone    bool          // the cluster has no other node
 	changed  chan struct{} // see Changed
 }
@@ -173,10 +174,15 @@ func (s *State) At(t time.Time) time.Time { return s.origin.Add(t.Sub(s.created)
 func (s *State) Since(earlier *State) time.Duration { return s.origin.Sub(earlier.origin) }
 
 // Skew returns how far the system clock is ahead of the cluster's time. It is negative if the system clock is behind.
-func (s *State) Skew() time.Duration { return s.skew }
+// In doubt, the cluster's time is the earliest possible one, because that decides when jobs are due.
+func (s *State) Skew() time.Duration { return s.skew + s.Doubt.Earlier }
 
-// IsKnown reports whether the time is agreed, and no other node contradicts it.
-func (s *State) IsKnown() bool { return s.Agreed && s.Doubt == Doubt{} }
+// IsKnown reports whether the time is exact enough for schedules, expiry and retention: it was agreed, or compared with
+// the clocks of a majority, and the doubt is no more than publishes tolerate. A minority proves nothing, because
+// all its clocks may be wrong in the same way.
+func (s *State) IsKnown() bool {
+	return (s.Agreed || s.majority) && s.Doubt.Range() <= MaxTimestampError
+}
 
 // Expiry returns when something expires that was created at one time, and would normally expire at another.
 // An unconfirmed jump does not count towards its age. While the time is unknown, nothing expires.

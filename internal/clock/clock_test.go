@@ -165,6 +165,58 @@ func TestStartWithoutMajority(t *testing.T) {
 	})
 }
 
+func TestStartWithClocksThatDiffer(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		clockErrors []time.Duration // the earliest first
+		down        int             // how many of the last nodes
+		known       bool
+	}{
+		"two nodes":                 {[]time.Duration{0, 8 * s}, 0, true},
+		"just beyond the tolerance": {[]time.Duration{0, 4 * s}, 0, true},
+		"three nodes":               {[]time.Duration{-8 * s, 0, 8 * s}, 0, true},
+		"two of three nodes":        {[]time.Duration{0, 8 * s, 0}, 1, true},
+		"at the limit":              {[]time.Duration{0, MaxTimestampError}, 0, true},
+		"beyond the limit":          {[]time.Duration{0, MaxTimestampError + s}, 0, false},
+		"the outer two beyond it":   {[]time.Duration{-40 * s, 0, 40 * s}, 0, false},
+		"one is hours ahead":        {[]time.Duration{0, 8 * s, 3 * time.Hour}, 0, false},
+		"a minority":                {[]time.Duration{time.Hour, time.Hour + 8*s, 0, 0, 0}, 3, false},
+		"a minority that agrees":    {[]time.Duration{time.Hour, time.Hour, 0, 0, 0}, 3, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMachines(t, c.clockErrors, func(t *testing.T, m []*machine) {
+				running := len(m) - c.down
+				for _, one := range m[running:] {
+					one.down.Store(true)
+				}
+				settle()
+				for i, one := range m[:running] {
+					one.want(t, c.clockErrors[i], c.known)
+					if got, want := one.State().Skew(), c.clockErrors[i]-c.clockErrors[0]; got != want {
+						t.Errorf("node %d has the skew %v, want %v", i, got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestSmallDoubtThatGrowsStopsDeletions(t *testing.T) {
+	withMachines(t, []time.Duration{0, 8 * time.Second}, func(t *testing.T, m []*machine) {
+		settle()
+		m[1].set(3 * time.Hour)
+		m[1].want(t, 8*time.Second, true)
+		settle()
+		m[0].want(t, 0, false)
+		m[1].want(t, 3*time.Hour, false)
+		for _, want := range []string{"difference=8s deletions_postponed=false", "difference=3h0m0s deletions_postponed=true"} {
+			if !strings.Contains(m[0].logged.String(), want) {
+				t.Errorf("the log lacks %q: %s", want, &m[0].logged)
+			}
+		}
+	})
+}
+
 func TestStartBesideANodeWithAnAgreedTime(t *testing.T) {
 	withMachines(t, []time.Duration{time.Hour, 0, 0}, func(t *testing.T, m []*machine) {
 		m[0].down.Store(true)

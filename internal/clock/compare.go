@@ -185,7 +185,8 @@ func (c *Clock) logChange(before, after *State) {
 	case before.Corrected && !after.Corrected:
 		c.log.Info("the system clock agrees with the cluster's time again")
 	}
-	if after.Doubt.Range() > 0 && before.Doubt.Range() == 0 {
-		c.log.Warn("the running nodes disagree about the time, and no majority decides; correct the wrong clock, or start the nodes that are down", "difference", after.Doubt.Range())
+	if after.Doubt.Range() > 0 && (before.Doubt.Range() == 0 || before.IsKnown() && !after.IsKnown()) {
+		c.log.Warn("the running nodes disagree about the time, and no majority decides; correct the wrong clock, or start the nodes that are down",
+			"difference", after.Doubt.Range(), "deletions_postponed", !after.IsKnown())
 	}
 }

@@ -10,7 +10,8 @@ const (
 	Tolerance = 3 * time.Second
 	// Postponement is how long deletions wait after a large unconfirmed jump, so that a wrong clock can be set back.
 	Postponement = 10 * time.Minute
-	// MaxTimestampError is how wrong the timestamp of a new job may possibly be before the job is refused.
+	// MaxTimestampError is how wrong the time may possibly be before new jobs are refused, and schedules, expiry and
+	// retention stop.
 	MaxTimestampError = time.Minute
 	// resolution is the smallest change that is not put down to an inexact reading.
 	resolution = 500 * time.Millisecond
@@ -40,6 +41,7 @@ func (s State) next(c comparison, system time.Time, elapsed time.Duration) State
 		s.Jump = Jump{}
 	}
 	all := append(slices.Clone(c.systems), system)
+	s.majority = len(all) > c.nodes/2
 	common := median(all) // if a majority agrees, the median is one of its clocks
 	agreeing := countNear(all, common)
 	switch {
@@ -56,10 +58,10 @@ func (s State) next(c comparison, system time.Time, elapsed time.Duration) State
 		s.follow(system)
 		s.Agreed = false
 		s.Jump = Jump{}
-		s.doubt(c.systems)
+		s.doubt(c.systems, Tolerance)
 	default:
 		s.compareWith(s.origin)
-		s.doubt(c.agreed)
+		s.doubt(c.agreed, 2*Tolerance) // two nodes can be on opposite sides of the majority's time
 	}
 	return s
 }
@@ -84,11 +86,12 @@ func (s *State) follow(cluster time.Time) {
 }
 
 // doubt records how far other nodes' times, which are as credible as this node's, contradict it.
-func (s *State) doubt(others []time.Time) {
+// Differences up to tolerance do not count.
+func (s *State) doubt(others []time.Time, tolerance time.Duration) {
 	s.Doubt = Doubt{}
 	for _, other := range others {
-		// Two nodes can be on opposite sides of the majority's time. Rounding keeps the result the same between rounds.
-		if later := other.Sub(s.origin).Round(time.Second); later.Abs() > 2*Tolerance {
+		if later := other.Sub(s.origin); later.Abs() > tolerance {
+			later = later.Round(time.Second) // this keeps the result the same between rounds
 			s.Doubt.Later = max(s.Doubt.Later, later)
 			s.Doubt.Earlier = max(s.Doubt.Earlier, -later)
 		}

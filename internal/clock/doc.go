@@ -9,7 +9,8 @@
 //  2. If the cluster has no majority to ask, as with a single node, and the running nodes agree, the node follows its
 //     system clock. A jump forward then postpones deletions, because sleep and a wrong clock look the same.
 //  3. Otherwise the node keeps its time. A starting node has none yet, so it takes that of a node which has one.
-//  4. If two nodes' times are equally credible and differ, both nodes are in [Doubt], and delete nothing.
+//  4. If two nodes' times are equally credible and differ, both nodes are in [Doubt]. They keep working by the earlier
+//     time while the difference is at most [MaxTimestampError], and otherwise delete nothing.
 //
 // Use [Clock.Now] for every time that is stored, sent, or compared with a timestamp. Use time.Now for timeouts and
 // durations, which Go measures by the monotonic clock. TestWallClockHasOneSource in internal/testing/lint

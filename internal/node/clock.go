@@ -51,15 +51,18 @@ func (n *Node) certainlyBeyondRetention(r *localReplica) int64 {
 // clockFindings reports a corrected clock only as a risk, because the node still stores and serves correctly.
 func (n *Node) clockFindings() (found []finding.Finding) {
 	const checkAll = "compare the clocks of all machines and correct the wrong ones, and start any node that is down"
+	const postpones = ", so it postpones expiry, retention and schedules"
 	add := func(severity finding.Severity, what, fix string) {
 		found = append(found, finding.Finding{Severity: severity, What: what, Fix: fix})
 	}
 	s := n.Clock().State()
 	switch {
 	case s.Doubt.Range() > clock.MaxTimestampError:
-		add(finding.Problem, doubtText(s.Doubt)+", and refuses new HTTP, SQS, SNS and AMQP messages", checkAll)
+		add(finding.Problem, doubtText(s.Doubt)+postpones+", and refuses new HTTP, SQS, SNS and AMQP messages", checkAll)
 	case !s.IsKnown():
-		add(finding.Risk, doubtText(s.Doubt), checkAll)
+		add(finding.Risk, doubtText(s.Doubt)+postpones, checkAll)
+	case !s.Agreed || s.Doubt.Range() > 0:
+		add(finding.Risk, doubtText(s.Doubt)+", so delayed jobs, schedules and expiry can be late", checkAll)
 	case s.Corrected:
 		direction := "ahead of"
 		if s.Skew() < 0 {
@@ -77,11 +80,10 @@ func (n *Node) clockFindings() (found []finding.Finding) {
 }
 
 func doubtText(d clock.Doubt) string {
-	cause := "it has not agreed on the time with the other nodes"
-	if d.Range() > 0 {
-		cause = "its time differs from another node's by " + spanText(d.Range()) + ", and no majority decides"
+	if d.Range() == 0 {
+		return "it has not agreed on the time with the other nodes"
 	}
-	return cause + ", so it postpones expiry, retention and schedules"
+	return "its time differs from another node's by " + spanText(d.Range()) + ", and no majority decides"
 }
 
 func spanText(d time.Duration) string {

@@ -178,7 +178,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The system clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the cluster's time"
-          description: "The node ignores its system clock. Fix the machine's time synchronization before a second clock fails."
+          description: "The node ignores its system clock if a majority of the clocks agree. Fix the machine's time synchronization before a second clock fails."
 
       - alert: FanfoldDeletionsPostponed
         expr: fanfold_clock_deletions_postponed{job="fanfold"} > 0

@@ -14,7 +14,7 @@ var errNoAgreedTime = errors.New("the partition's leader cannot confirm its cloc
 // Now returns the time by which schedules fire.
 func (s *Scheduler) Now() time.Time { return s.cfg.Hub.Wall() }
 
-// agreedNow returns the time once the node has an agreed one. One job from a clock that is far ahead would
+// agreedNow returns the time once the node knows it well enough. One job from a clock that is far ahead would
 // silence its schedule until that time.
 func (s *Scheduler) agreedNow() (time.Time, error) {
 	if !s.cfg.Host.Clock().State().IsKnown() {

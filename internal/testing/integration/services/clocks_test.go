@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
@@ -184,6 +185,55 @@ func TestStartWithDisputedClocks(t *testing.T) {
 				r.Mend()
 				r.Pass(10 * time.Second)
 				r.wantNothingEnded()
+			})
+		})
+	}
+}
+
+// The nodes start together, and no two of their clocks agree.
+func TestStartWithClocksSecondsApart(t *testing.T) {
+	const apart = 8 * time.Second
+	for _, nodes := range []int{2, 3} {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			withClocks(t, nodes, func(r *clockRig) {
+				r.Call(http.MethodPut, "queues/brief", `{"partitions":1,"ttl":"5s","on_expiry":"drop"}`)
+				r.Call(http.MethodPut, "queues/ticks", `{"partitions":1}`)
+				r.CreateTopic("short", 1, "retention.ms=3000")
+				for id := range r.Nodes {
+					r.Node(id+1).Kill(crashfs.DropAll, true)
+					r.Node(id + 1).StepClock(time.Duration(id) * apart)
+				}
+				r.Mend()
+				r.Pass(10 * time.Second)
+				_, err := r.Node(1).Queues().Schedules(r.T.Context(), queueapi.Itself("test"), queuewire.ScheduleCall{
+					Action: queuewire.CreateSchedule, Name: "often", Rules: queuewire.ScheduleRules{Topic: "ticks", Every: "10s"},
+				})
+				r.Must(err)
+				for id := range r.Nodes {
+					r.post(r.Node(id+1), "topics/brief/messages")
+				}
+				r.post(r.Node(1), "topics/short/messages")
+				r.WantJobs("brief", strings.Repeat("job:1 ", nodes)) // none has expired early
+				r.post(r.Node(1), "topics/brief/messages")
+				r.Pass(time.Minute)
+
+				r.WantJobs("brief", "")
+				if ticks := len(r.Read("ticks")); ticks < 5 {
+					r.T.Errorf("the schedule has fired %d times in a minute", ticks)
+				}
+				if len(r.Read("short")) > 0 || r.Gauge("fanfold_clock_deletions_postponed") != 0 {
+					r.T.Error("retention is postponed")
+				}
+				r.wantNothingEnded()
+				if skew := r.Gauge("fanfold_clock_skew_seconds"); skew < apart.Seconds() {
+					r.T.Errorf("the metric shows a skew of %v", skew)
+				}
+				s, err := admin.CheckCluster(r.T.Context(), r.Client)
+				r.Must(err)
+				want := fmt.Sprintf("by %v, and no majority decides, so delayed jobs", time.Duration(nodes-1)*apart)
+				if !s.Well || !strings.Contains(fmt.Sprintf("%+v", s.Risks), want) {
+					r.T.Errorf("the status has %+v", s.Findings)
+				}
 			})
 		})
 	}

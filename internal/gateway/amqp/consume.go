@@ -69,6 +69,10 @@ func (ch *channel) consume(a *frame.Args) error {
 	if !k.start(bits[3]) {
 		return missing("queue", c.virtualHost, k.queue.Name)
 	}
+	if k.priority != 0 && k.queue.Rules.SingleActive { // an AMQP response cannot carry a warning
+		c.g.argumentLog.Warn("x-priority does not make an AMQP consumer the single active consumer", "queue", k.queue.String(), "consumer", tag,
+			"cause", "the active consumer stays active until it stops, and priorities only order the waiting consumers of one node; to switch to this consumer, stop the others")
+	}
 	if r := k.queue.Rules; r.MaxLength >= 0 || r.MaxBytes >= 0 {
 		k.sync(c.ctx) // the queue must know of the consumer before it drops the channel's next message
 	}

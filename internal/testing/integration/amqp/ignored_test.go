@@ -27,3 +27,26 @@ func TestIgnoredArgumentsAreLogged(t *testing.T) {
 		}
 	}
 }
+
+func TestPriorityDoesNotReplaceTheSingleActiveConsumer(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"classic", "quorum"} {
+		lines := make(chan string, 3)
+		c := newClient(t, openNodeWithLog(t, nil, slog.NewTextHandler(logFilter{"x-priority", lines}, nil)), 0)
+		c.declare("q", rabbit.Table{"x-single-active-consumer": true, "x-queue-type": kind})
+		active := c.consume("active")
+		c.consume("waiting")
+		preferred, err := c.Consume("q", "preferred", false, false, false, false, rabbit.Table{"x-priority": 5})
+		c.ok(err)
+		if line := next(t, lines); !strings.Contains(line, "queue 'q'") || !strings.Contains(line, "consumer=preferred") {
+			t.Errorf("%s: the warning is %s", kind, line)
+		}
+		c.send("A")
+		c.ok(next(t, active).Ack(false))
+		c.ok(c.Cancel("active", false))
+		c.send("B")
+		if d := next(t, preferred); string(d.Body) != "B" {
+			t.Errorf("%s: the next consumer got %q", kind, d.Body)
+		}
+	}
+}

@@ -60,7 +60,7 @@ func TestNewGroupsAreWholeQueues(t *testing.T) {
 	want := map[string]string{
 		"share.auto.offset.reset": "earliest", "fanfold.retention.spare": "true", "errors.deadletterqueue.topic.name": "dlq.orders",
 		"fanfold.delivery.delays": "true", "fanfold.delivery.delays.invalid": "reject", "fanfold.delivery.paced": "true",
-		"share.isolation.level": "read_committed", "fanfold.retry.backoff.ms": "1000",
+		"share.isolation.level": "read_committed", "fanfold.retry.backoff.ms": "1000", "share.partition.max.record.locks": "120000",
 	}
 	for _, group := range []string{"orders", "tested", "billing"} {
 		if got := ownConfigs(t, c, group); !maps.Equal(got, want) {

@@ -115,6 +115,11 @@ func (s *Service) ConfigValue(own map[string]string, name string) string {
 	return value
 }
 
+// SetOnBroker reports whether the operator has set the broker config from which queues inherit a config.
+func (s *Service) SetOnBroker(name string) bool {
+	return s.node.Configs().Governing(configs.Lookup(configs.Group, name)).Source != configs.Default
+}
+
 // Effective returns all configs of a queue that has these of its own.
 func (s *Service) Effective(q queuewire.Queue, own map[string]string) *configs.GroupConfig {
 	settings, image, cache := s.host.Settings(), s.node.Image(), s.groupConfigs.Load()

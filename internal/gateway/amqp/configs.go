@@ -38,7 +38,7 @@ func (g *Gateway) batchLimit() int {
 var newQueueConfigs = map[string]string{
 	setting.Paced: "false", setting.Backoff: "0", setting.Deliveries: "-1",
 	setting.Delays: "true", setting.TTLHeaders: "true",
-	setting.MaxLocks: "120000", // prefetch is the limit
+	setting.MaxLocks: setting.NewMaxLocks, // prefetch is the limit
 
 	setting.DeadLetters: "", setting.Priorities: "false", setting.TTL: "0",
 	setting.MaxJobs: "-1", setting.MaxBytes: "-1",

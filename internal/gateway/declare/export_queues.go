@@ -106,10 +106,13 @@ func (x *exporting) leadsBack(topic string) bool {
 	return seen[topic]
 }
 
-// isUsualDeadQueue reports whether a queue is as it was created with a dead-letter topic.
+// isUsualDeadQueue reports whether a queue is as it was created with a dead-letter topic. Earlier releases
+// created such a queue without a lock limit of its own.
 func (x *exporting) isUsualDeadQueue(e queueapi.Entry) bool {
-	return e.Works() && e.Group == e.Topic && x.deadSources[e.Topic] != nil &&
-		maps.Equal(e.Configs, setting.ForNew(setting.KeepsJobs)) && x.Queues.Definitions().PushTarget(e.Key()).URL == ""
+	if !e.Works() || e.Group != e.Topic || x.deadSources[e.Topic] == nil || x.Queues.Definitions().PushTarget(e.Key()).URL != "" {
+		return false
+	}
+	return maps.Equal(e.Configs, x.Queues.NewDeadConfigs()) || maps.Equal(e.Configs, setting.ForNew(setting.KeepsJobs))
 }
 
 // addQueue adds an entry to queues, unless another entry creates the queue as it is.
@@ -128,11 +131,11 @@ func (x *exporting) addQueue(e queueapi.Entry, ofGateway declared.Texts, shape *
 func (x *exporting) queue(e queueapi.Entry, ofGateway declared.Texts) *declared.Queue {
 	q := namedQueue(e)
 	own := x.own(e)
-	made := setting.ForNew(0)
+	made := x.Queues.NewConfigs()
 	maps.Copy(made, ofGateway)
 	set := x.differences(configs.Group, own, made)
 	if x.deadSources[e.Topic] != nil { // the entry of its source may create it first
-		maps.Copy(set, x.differences(configs.Group, own, setting.ForNew(setting.KeepsJobs)))
+		maps.Copy(set, x.differences(configs.Group, own, x.Queues.NewDeadConfigs()))
 	}
 	x.keepPolicies(q, e.Key(), set)
 	if ofGateway != nil {

@@ -142,7 +142,7 @@ func (s *Service) configsOfNew(e queueapi.Entry, own, ofProtocol map[string]stri
 	case e.HasOwnTopic() && own[setting.LimitAt] == "take":
 		ofProtocol = sqs.NewConfigs(e.FullName().Name)
 	}
-	fresh := setting.ForNew(0)
+	fresh := s.Queues.NewConfigs()
 	maps.Copy(fresh, ofProtocol)
 	usual := s.Queues.DefaultDeadTopic(e.Key())
 	switch {

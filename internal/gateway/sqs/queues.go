@@ -27,7 +27,7 @@ func Spec(q queueapi.Queue, fifo bool) queuewire.Spec {
 func defaultConfigs(fifo bool) map[string]string {
 	c := map[string]string{
 		setting.Visibility: "30000", setting.Deliveries: "-1", setting.LimitAt: "take", setting.DeadLettersTo: setting.ToQueue,
-		setting.TTL: "345600000", setting.OnExpiry: "drop", setting.MaxLocks: "120000",
+		setting.TTL: "345600000", setting.OnExpiry: "drop", setting.MaxLocks: setting.NewMaxLocks,
 		setting.Paced: "false", setting.Backoff: "0", setting.Delays: "true", setting.Fair: "true",
 	}
 	if fifo {

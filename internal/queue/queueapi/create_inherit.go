@@ -79,7 +79,7 @@ func (m *making) renew(ctx context.Context, e Entry) error {
 	}
 	if e.OwnsTopic {
 		m.made.Existed, m.has = false, m.inherited(e.Log)
-		if err := m.configure(ctx, 0, true); err != nil {
+		if err := m.configure(ctx, m.s.NewConfigs()); err != nil {
 			return err
 		}
 		if err := m.ensureTopics(ctx); err != nil {

@@ -157,7 +157,7 @@ func (m *making) create(ctx context.Context, old Entry) error {
 		m.Delete(old, false)
 	}
 	m.has = m.inherited(t)
-	if err := m.configure(ctx, 0, true); err != nil {
+	if err := m.configure(ctx, m.s.NewConfigs()); err != nil {
 		return err
 	}
 	m.noteInherited()
@@ -204,7 +204,11 @@ func (m *making) change(ctx context.Context, e Entry) error {
 		d.Unset = append(m.outlived(e), d.Unset...)
 	}
 	completes := d.Mode != queuewire.OnlyChange && e.OnlyJoined() && !e.HoldsDeadLetters
-	if err := m.configure(ctx, setting.KeepsJobs, completes); err != nil {
+	var defaults map[string]string
+	if completes {
+		defaults = setting.ForNew(setting.KeepsJobs)
+	}
+	if err := m.configure(ctx, defaults); err != nil {
 		return err
 	}
 	if completes {
@@ -249,15 +253,13 @@ func (m *making) reportPolicies(e Entry, ops []cluster.ConfigOp) {
 	m.made.DeadTopic = m.valueWith(inEffect, setting.DeadLetters)
 }
 
-// configure sets m.wants. With defaults, the queue also gets those with these traits, and a dead-letter topic.
-func (m *making) configure(ctx context.Context, traits setting.Trait, defaults bool) error {
+// configure sets m.wants. If there are defaults, the queue gets those that it lacks, and a dead-letter topic.
+func (m *making) configure(ctx context.Context, defaults map[string]string) error {
 	m.wants = map[string]string{}
 	maps.Copy(m.wants, m.has)
-	if defaults {
-		for name, value := range setting.ForNew(traits) {
-			if now, set := m.has[name]; !set || now == setting.ResetDeleted {
-				m.wants[name] = value
-			}
+	for name, value := range defaults {
+		if now, set := m.has[name]; !set || now == setting.ResetDeleted {
+			m.wants[name] = value
 		}
 	}
 	for _, name := range m.d.Unset {
@@ -281,7 +283,7 @@ func (m *making) configure(ctx context.Context, traits setting.Trait, defaults b
 	}
 	limit := setting.Of(setting.Deliveries)
 	beginsToGiveUp := m.has[limit.Config] == limit.Off && m.wants[limit.Config] != limit.Off && m.d.Mode == queuewire.CreateOrChange && !m.ofGateway
-	return m.chooseDeadLetters(ctx, defaults || beginsToGiveUp || m.d.SomeDeadLetters)
+	return m.chooseDeadLetters(ctx, defaults != nil || beginsToGiveUp || m.d.SomeDeadLetters)
 }
 
 // wanted returns the value that a config will have.

@@ -185,7 +185,7 @@ func (m *making) ensureDeadLetters(ctx context.Context, dead Queue) error {
 	if err := m.allow(dead, queue.OpConfigureGroup, queue.OpBegin); err != nil {
 		return err
 	}
-	q := catalog.NewQueue(m.Image, cluster.QueueKey(dead), setting.ForNew(setting.KeepsJobs))
+	q := catalog.NewQueue(m.Image, cluster.QueueKey(dead), m.s.NewDeadConfigs())
 	if t != nil {
 		q.Start = []int64{0}
 	}

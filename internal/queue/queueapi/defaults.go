@@ -4,10 +4,27 @@ import (
 	"cmp"
 
 	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // DefaultOf returns the value of a config for a queue that does not set it.
 func (s *Service) DefaultOf(config string) string { return inner(s).ConfigValue(nil, config) }
+
+// NewConfigs returns the configs that a new queue gets unless its declaration or its group sets them.
+func (s *Service) NewConfigs() map[string]string { return s.withLockLimit(setting.ForNew(0)) }
+
+// NewDeadConfigs returns the configs of the queue that is created together with a dead-letter topic.
+func (s *Service) NewDeadConfigs() map[string]string {
+	return s.withLockLimit(setting.ForNew(setting.KeepsJobs))
+}
+
+// withLockLimit adds the lock limit of new queues to configs, unless the operator has chosen a limit for the broker.
+func (s *Service) withLockLimit(configs map[string]string) map[string]string {
+	if !inner(s).SetOnBroker(setting.MaxLocks) {
+		configs[setting.MaxLocks] = setting.NewMaxLocks
+	}
+	return configs
+}
 
 // DefaultDeadTopic returns the dead-letter topic that a queue would have got if nobody had named one: the one that all
 // queues of its group share, or dlq.NAME.

@@ -100,6 +100,11 @@ func (s Setting) On(configs map[string]string) bool {
 	return set && !strings.EqualFold(strings.TrimSpace(value), s.Off)
 }
 
+// NewMaxLocks is the value of MaxLocks for new queues, and the highest valid one. Workers limit how many jobs they
+// hold, and Celery holds every task whose countdown is running, so Kafka's default would stop all other tasks.
+// The value is not in the table, because it depends on the brokers' settings and Apache Kafka refuses it.
+const NewMaxLocks = "120000"
+
 // ForNew returns the configs of a new queue that have all of these traits.
 func ForNew(traits Trait) map[string]string {
 	configs := map[string]string{}

@@ -82,14 +82,20 @@ func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool)
 		k.slots, k.starts = 0, 0
 	}
 	u := limiter.Use{Key: key, Started: k.started, Slots: k.slots, Starts: k.starts, Waits: k.want > 0}
+	// A fetch ends at the first key whose permits run out. So while one key is asked for, the few permits that others have
+	// left over are topped up too. Otherwise each of those keys would cut one more fetch short.
+	topUp := key != limiter.WholeQueue && l.wanted > 0 && l.spare(k, limit) > 0
 	if limit.Concurrency > 0 {
-		if u.Running = k.running; u.Waits {
+		u.Running = k.running
+		if u.Waits {
 			u.WantSlots = k.running + k.want
+		} else if topUp {
+			u.WantSlots = k.running + l.demand
 		}
 	}
 	if limit.Rate > 0 && (u.Waits || k.starts > 0 || l.now.Sub(k.used) < reportEvery && r.Linger > 0) {
 		u.WantStarts = max(k.want, 3*k.started) // enough until the answer to the next report
-		if k.started > 0 {
+		if k.started > 0 || topUp {
 			u.WantStarts = max(u.WantStarts, l.demand) // and for a full fetch
 		}
 	}

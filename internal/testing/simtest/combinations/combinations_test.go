@@ -33,6 +33,30 @@ func TestSettingsInAnyCombination(t *testing.T) {
 	})
 }
 
+// A take for one job leaves each of the other keys with one permit. That must not cut the following takes short.
+func TestLeftOverPermitsOfKeysAreToppedUp(t *testing.T) {
+	for name, value := range map[string]string{setting.KeyRate: "50/1h", setting.KeyConcurrency: "50"} {
+		t.Run(name, func(t *testing.T) {
+			simrig.Run(t, simtest.Config{Seed: longtest.Seed(t), Nodes: 1}, func(r *simrig.Rig) {
+				settings := map[string]string{name: value, setting.Fair: "true"}
+				s := begin(r, rand.New(rand.NewPCG(1, 0)), settings, workload{partitions: 1, keys: 3, perKey: 1, batch: 100})
+				s.publish(200)
+				take := func(size int) {
+					b := &batch{node: 1, max: size, wait: time.Second}
+					s.Must(s.takeLease(b))
+					if len(b.places) != size {
+						t.Errorf("a take of %d has %d jobs", size, len(b.places))
+					}
+				}
+				take(90) // from now on, the partition asks for the permits of several keys at once
+				s.Pass(3 * time.Second)
+				take(1)
+				take(12)
+			})
+		})
+	}
+}
+
 // Jobs that do not fit into a response go back to the queue. They must not use up its rate.
 func TestLargeCompressedJobsGetTheWholeRate(t *testing.T) {
 	simrig.Run(t, simtest.Config{Seed: longtest.Seed(t), Nodes: 1}, func(r *simrig.Rig) {

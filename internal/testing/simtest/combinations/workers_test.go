@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -164,9 +164,9 @@ func acquiredPlaces(resp *kmsg.ShareFetchResponse) (places []queueapi.Place, _ e
 	return places, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-var kafkaTypes = map[queueapi.Verdict]share.Verdict{
-	queueapi.Ack: share.Ack, queueapi.Release: share.Release, queueapi.Return: share.Release,
-	queueapi.Reject: share.Reject, queueapi.Snooze: share.Snooze,
+var kafkaTypes = map[queueapi.Verdict]int8{
+	queueapi.Ack: int8(kgo.AckAccept), queueapi.Release: int8(kgo.AckRelease), queueapi.Return: int8(kgo.AckRelease),
+	queueapi.Reject: int8(kgo.AckReject), queueapi.Snooze: queuewire.Snooze,
 }
 
 // acknowledge responds to a batch of takeKafka, and ends its session.
@@ -178,7 +178,7 @@ func (s *story) acknowledge(client *simtest.Client, b *batch, member string, out
 			topic.Partitions = append(topic.Partitions, kmsg.ShareAcknowledgeRequestTopicPartition{Partition: at.Partition})
 		}
 		ack := kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
-			FirstOffset: at.Offset, LastOffset: at.Offset, AcknowledgeTypes: []int8{int8(kafkaTypes[outcomes[i].Verdict])},
+			FirstOffset: at.Offset, LastOffset: at.Offset, AcknowledgeTypes: []int8{kafkaTypes[outcomes[i].Verdict]},
 		}
 		switch outcomes[i].Verdict {
 		case queueapi.Snooze:

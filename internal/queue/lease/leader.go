@@ -195,7 +195,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 
 // settleHere returns the share.Standing of the lease for each offset of the request.
 func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) (_ []byte, err error) {
-	o := Outcome{Verdict: decodeVerdict(req.Verdict, req.NotStarted), Time: units.Millis(req.TimeMillis)}
+	o := Outcome{Verdict: decodeVerdict(req.Verdict, req.NotStarted), Time: time.Duration(req.TimeMillis) * time.Millisecond}
 	if req.HasError {
 		var ok bool
 		if o.Error, req.Jobs, ok = queuewire.CutError(req.Jobs); !ok {

@@ -39,7 +39,7 @@ func finishAll(t *testing.T, jobs *testLog, store *testStore, dead DeadLetters, 
 			ack := share.Acknowledgement{First: d.First, Last: d.Last, Verdicts: []share.Verdict{share.Reject}}
 			for _, offset := range accepted {
 				if offset == d.First {
-					ack.Types[0] = share.Ack
+					ack.Verdicts[0] = share.Ack
 				}
 			}
 			p.Acknowledge("a", []share.Acknowledgement{ack}, func(error) {})

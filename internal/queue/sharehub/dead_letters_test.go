@@ -317,7 +317,7 @@ func lettersOf(t *testing.T, seed uint64) {
 			for _, d := range taken.Deliveries {
 				ack := share.Acknowledgement{First: d.First, Last: d.Last, Verdicts: []share.Verdict{share.Reject}, Options: share.Options{Reason: "no such customer"}}
 				if random.IntN(3) == 0 {
-					ack.Types[0] = share.Ack
+					ack.Verdicts[0] = share.Ack
 				}
 				stored := make(chan error, 1)
 				p.Acknowledge("a", []share.Acknowledgement{ack}, func(err error) { stored <- err })
@@ -325,7 +325,7 @@ func lettersOf(t *testing.T, seed uint64) {
 					t.Fatal(err)
 				}
 				for offset := d.First; offset <= d.Last; offset++ {
-					accepted[offset] = ack.Types[0] == share.Ack
+					accepted[offset] = ack.Verdicts[0] == share.Ack
 					done++
 				}
 			}

@@ -89,7 +89,7 @@ func orderByKey(t *testing.T, seed uint64) {
 			held = append(held[:i], held[i+1:]...)
 			ack := share.Acknowledgement{First: j.offset, Last: j.offset, Verdicts: []share.Verdict{share.Release}}
 			if random.IntN(4) > 0 {
-				ack.Types[0] = share.Ack
+				ack.Verdicts[0] = share.Ack
 				next[keyOf[j.offset]] = nextOf(keyOf[:], keyOf[j.offset], j.offset)
 				done++
 			}

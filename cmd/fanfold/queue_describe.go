@@ -70,8 +70,12 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 	if s.Snoozed != nil {
 		delayed += fmt.Sprintf(" (%s snoozed)", orDash(s.Snoozed))
 	}
+	locked := orDash(s.Locked)
+	if s.CutOff != nil {
+		locked += fmt.Sprintf(" (%s cut off)", orDash(s.CutOff))
+	}
 	fmt.Fprintf(&out, "  group    %s\n  ready    %s\n  locked   %s\n  delayed  %s\n  blocked  %s\n  dead     %s\n  oldest   %s\n  workers  %d\n",
-		printable.Line(s.Group), orDash(s.Ready)+unreadText(s.Unread)+priorityText(s.Priority), orDash(s.Locked), delayed, orDash(s.Blocked), dead, ageSince(s.Oldest), s.NumWorkers)
+		printable.Line(s.Group), orDash(s.Ready)+unreadText(s.Unread)+priorityText(s.Priority), locked, delayed, orDash(s.Blocked), dead, ageSince(s.Oldest), s.NumWorkers)
 	writePush(&out, s.Push)
 	if s.Removed != nil {
 		fmt.Fprintf(&out, "  removed  %s\n", s.Removed)

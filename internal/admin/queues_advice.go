@@ -41,6 +41,8 @@ func Remedy(s *QueueState, f jobs.Finding) string {
 		return fmt.Sprintf("make a new queue with: fanfold queue create %s; or delete this one with: fanfold queue delete %[1]s", q)
 	case jobs.Paused:
 		return "resume it with: fanfold queue resume " + q
+	case jobs.CutOff:
+		return "if the handlers have ended, stop the wait with: fanfold queue resume " + q
 	case jobs.OnMirror:
 		return "when the source's producers and workers have stopped, run: fanfold mirror promote " + s.Topic
 	case jobs.UnheardNodes:

@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -41,6 +42,8 @@ const (
 	Paused    Kind = "paused"
 	OnMirror  Kind = "mirror"
 	NotPushed Kind = "push waits"
+	// CutOff means that jobs wait for the push timeout, because their requests were cut off. Other jobs continue.
+	CutOff    Kind = "requests cut off"
 	NoWorkers Kind = "no workers"
 	// UnheardNodes means that some nodes, which may have workers, do not respond.
 	UnheardNodes Kind = "unheard nodes"
@@ -144,6 +147,7 @@ func (s *QueueState) collectFindings(now time.Time) {
 	}
 	s.Findings = append(s.Findings, s.stallFindings(now)...)
 	s.examineWorkers(now)
+	s.examineCutOff()
 	s.examineJoining()
 	s.examineWaiting()
 	s.examineDeadLetters()
@@ -176,9 +180,9 @@ func (s *QueueState) examineWorkers(now time.Time) {
 	switch {
 	case s.pushWaits():
 		s.addParsed(NotPushed, s.Push.Problem)
-	case s.Push != nil && s.Push.Idle && count(s.Locked) > 0:
-		s.add(NotPushed, "%s locked by earlier requests, as after a restart. Their handlers may still run, so they stay locked for up to the push time-out of %s",
-			units.Plural(count(s.Locked), "job"), units.FormatMillis(s.Push.TimeoutMillis))
+	case s.Push != nil && s.Push.Idle && count(s.Locked) > count(s.CutOff):
+		s.add(NotPushed, "%s locked by earlier requests, as after a restart; if those requests were cut off, their slots are free within about %s",
+			units.Plural(count(s.Locked)-count(s.CutOff), "job"), share.CutOffAfter)
 	case len(s.Unheard) > 0:
 		s.add(UnheardNodes, "there may be more workers at nodes that do not answer (%s)", units.FormatNumbers(s.Unheard))
 	case s.waitsForWorkers():
@@ -188,6 +192,18 @@ func (s *QueueState) examineWorkers(now time.Time) {
 		}
 		s.add(NoWorkers, "%s ready, and there are no workers%s", units.Plural(*s.Ready, "record"), oldest)
 	}
+}
+
+func (s *QueueState) examineCutOff() {
+	if count(s.CutOff) == 0 {
+		return
+	}
+	timeout := "the push timeout"
+	if s.Push != nil {
+		timeout += " of " + units.FormatMillis(s.Push.TimeoutMillis)
+	}
+	s.add(CutOff, "the requests for %s were cut off, as by a restart. Handlers may still be running, so each such job and its key wait for %s",
+		units.Plural(*s.CutOff, "job"), timeout)
 }
 
 func (s *QueueState) pushWaits() bool { return s.Push != nil && s.Push.Problem != "" }

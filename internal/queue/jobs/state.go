@@ -31,6 +31,8 @@ type QueueState struct {
 	Limited *int64 `json:"limited,omitempty"`
 	// Snoozed is the part of Delayed that was snoozed.
 	Snoozed *int64 `json:"snoozed,omitempty"`
+	// CutOff is the part of Locked whose push requests were cut off. It is nil instead of 0.
+	CutOff *int64 `json:"cut_off,omitempty"`
 	// Unread counts the records that the brokers have not examined yet. Until then they count as Ready.
 	Unread *int64 `json:"unread"`
 	// Dying counts the dead jobs whose dead letters have not been written yet.
@@ -100,6 +102,7 @@ type QueuePartition struct {
 	Limited *int64 `json:"limited,omitempty"`
 	// Snoozed is the part of Delayed that was snoozed.
 	Snoozed  *int64 `json:"snoozed,omitempty"`
+	CutOff   *int64 `json:"cut_off,omitempty"`
 	Unread   *int64 `json:"unread"`
 	Dying    *int64 `json:"dying"`
 	Oldest   *int64 `json:"oldest_timestamp"`
@@ -168,6 +171,9 @@ func (p *QueuePartition) setView(v *queuewire.View) {
 	if v.Snoozed > 0 {
 		p.Snoozed = &v.Snoozed
 	}
+	if v.CutOff > 0 {
+		p.CutOff = &v.CutOff
+	}
 	if v.Limited > 0 {
 		p.Limited = &v.Limited
 	}
@@ -196,6 +202,7 @@ func (s *QueueState) Sum() {
 		add(&s.Blocked, p.Blocked)
 		add(&s.Limited, p.Limited)
 		add(&s.Snoozed, p.Snoozed)
+		add(&s.CutOff, p.CutOff)
 		add(&s.Unread, p.Unread)
 		add(&s.Dying, p.Dying)
 		s.Priority = max(s.Priority, p.Priority)

@@ -212,7 +212,7 @@ func (p *Partition) renew(first, last int64, v Verdict, o *Options) {
 	p.change(first, last, func(r *run) {
 		r.lockStored = true
 		r.noteCompany(v)
-		p.noteHeard(r)
+		p.awaitRenewal(r, CutOffAfter)
 		if !p.cfg.NoRenewal { // with that setting, only the notice of a shutdown gets here
 			r.lock = lock
 			r.renewed = true

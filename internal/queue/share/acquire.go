@@ -394,7 +394,7 @@ func (a *acquisition) lock(r *run, first, last int64) int64 {
 	a.owner.beginService(a.p.now, first, a.limits.Prefetches)
 	a.p.changeInMemory(first, last, func(r *run) {
 		r.status, r.deliveries, r.owner, r.lock, r.since = Acquired, count, a.owner, a.p.after(cmp.Or(a.limits.Lock, a.p.cfg.LockDuration)), a.p.now
-		a.p.noteHeard(r)
+		a.p.awaitRenewal(r, CutOffAfter)
 		r.began = a.p.now
 		r.started = a.p.wall(a.p.now).UnixMilli()
 		r.waits = (a.limits.ReportsStarts || d.Losses > 0) && !a.p.cfg.NoRenewal // only a renewal can report the start

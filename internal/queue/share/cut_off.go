@@ -7,7 +7,8 @@ import "time"
 // jobs would use up the queue's concurrency limit for minutes.
 //
 // The pusher renews the lock of an open request every few seconds. A pushed record whose renewals have stopped is therefore
-// cut off: it stays locked, but no longer counts as running. This is not stored, because the next leader finds it out too.
+// cut off: it stays locked, but no longer counts as running. This is not stored. A new leader counts the record again,
+// until the pusher has had failoverGrace to renew it.
 
 // CutOffAfter is how long after its last renewal a pushed record is cut off.
 const CutOffAfter = 20 * time.Second
@@ -18,11 +19,11 @@ func (p *Partition) CutOff() int64 { return p.cutOff }
 // Running returns how many records count against the queue's concurrency limit.
 func (p *Partition) Running() int64 { return p.counts[Acquired] - p.cutOff }
 
-// noteHeard is called when an acquired run's owner has just taken or renewed it. The run must not be in the indexes.
-func (p *Partition) noteHeard(r *run) {
+// awaitRenewal cuts off an acquired run unless it is renewed within a time, if it is pushed. The run must not be in the indexes.
+func (p *Partition) awaitRenewal(r *run, within time.Duration) {
 	if r.owner.pushes {
 		r.cutOff = false
-		r.cutOffAt = p.after(CutOffAfter)
+		r.cutOffAt = p.after(within)
 	}
 }
 

@@ -38,10 +38,14 @@ func (p *Partition) record(r *run, outcome queuewire.Outcome, counted bool, o *O
 	}
 }
 
-// hasJustFailed reports whether the last attempt of r ended with a failure that its worker reported.
-func (r *run) hasJustFailed() bool {
+// wasNacked reports whether the last attempt of r failed or was interrupted, as opposed to losing its worker.
+func (r *run) wasNacked() bool {
 	h, _ := r.history.Unpack() // this package has packed it
-	return len(h.Attempts) > 0 && h.Attempts[len(h.Attempts)-1].Outcome == queuewire.OutcomeFailed
+	if len(h.Attempts) == 0 {
+		return false
+	}
+	last := h.Attempts[len(h.Attempts)-1].Outcome
+	return last == queuewire.OutcomeFailed || last == queuewire.OutcomeInterrupted
 }
 
 // fewDeadLetters is how many records may wait for their dead letters before the histories of further ones are abridged too.

@@ -124,7 +124,7 @@ func (p *Partition) acceptsLate(r *run, offset int64, v Verdict, terms Terms) bo
 		return false
 	case p.order != nil: // a later record with its key may have been seen as the first
 		return false
-	case !terms.Exact && r.deliveries == terms.Deliveries && r.hasJustFailed(): // an ack after a nack must not cancel the retry
+	case !terms.Exact && r.deliveries == terms.Deliveries && r.wasNacked(): // an ack after a nack must not cancel the retry
 		return false
 	case v == Ack:
 		return true

@@ -211,7 +211,7 @@ func (p *Partition) runOf(b Batch) run {
 		r.stop = b.Stop
 		r.began = p.after(-max(b.Ran, 0))
 		r.waits = b.Ran < 0
-		p.noteHeard(&r)
+		p.awaitRenewal(&r, failoverGrace)
 	default:
 		r.notBefore = b.NotBefore.UnixMilli()
 	}

@@ -39,6 +39,8 @@ func troubleOf(f jobs.Finding) trouble {
 		return trouble{f, "start one, or delete the group if it is not used any more", ""}
 	case jobs.Paused:
 		return trouble{f, "resume it", ""}
+	case jobs.CutOff:
+		return trouble{f, "if the handlers have ended, stop the wait with: fanfold queue resume", "locked"}
 	case jobs.OnMirror:
 		return trouble{f, "this is normal in a standby cluster; to fail over, run: fanfold mirror promote", ""}
 	case jobs.LockLimit:

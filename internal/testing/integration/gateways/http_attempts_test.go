@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
@@ -226,5 +227,44 @@ func TestFailingJobDoesNotSpinInAQueueWithoutLimits(t *testing.T) {
 		if j := s.take(1, "", 1)[0]; *j.Value != "broken" {
 			s.T.Errorf("the last job is %q", *j.Value)
 		}
+	})
+}
+
+// A leader that runs release 0.6 would return the job instead.
+func TestWithdrawalIsRefusedBelowItsLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &simrig.Rig{T: t, Nodes: 1, Cluster: simtest.New(simtest.Config{Seed: 1, Nodes: 1, HTTP: true})}
+		defer r.Stop()
+		r.Node(1).MaxFeatureLevel = queue.NotAloneLevel - 1
+		r.Mend()
+		s := &apiRig{r, r.NewHTTPClient(1)}
+		defer s.client.Close()
+		s.want(1, "PUT /v1/queues/q", "{}", http.StatusCreated)
+		s.publish(1, "", "job")
+		j := s.takeOneAs(1, "wait=5s", "")
+		s.wantCode(s.settle(1, "extend", j, `,"not_alone":true`, http.StatusConflict), "conflict")
+		s.settle(1, "extend", j, "", http.StatusOK)
+	})
+}
+
+func TestWithdrawnAloneMakesACrashUncountedAndQuadruplesTheLimit(t *testing.T) {
+	withAPI(t, 3, `{"backoff":"0s"}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		for range 2 {
+			s.takeOneAs(1, "wait=5s&visibility=1s", "")
+		}
+		first := s.takeOneAs(1, "wait=5s", "")
+		s.settle(1, "extend", first, `,"alone":true`, http.StatusOK)
+		s.settle(2, "extend", first, `,"not_alone":true,"alone":true`, http.StatusBadRequest)
+		s.settle(2, "extend", first, `,"not_alone":true`, http.StatusOK)
+		s.settle(3, "extend", first, `,"alone":true,"visibility":"1s"`, http.StatusOK) // a repetition that was delayed
+		s.losePower()
+		second := s.takeOneAs(1, "wait=20s", "")
+		if first.IsolationWait != 10_000 || second.IsolationWait != 40_000 {
+			t.Errorf("the limits are %d and %d ms", first.IsolationWait, second.IsolationWait)
+		}
+		s.settle(1, "extend", second, `,"alone":true,"visibility":"1s"`, http.StatusOK)
+		s.Pass(2 * time.Second)
+		s.wantHistory("q:0:0", "worker_lost worker_lost worker_lost worker_lost*")
 	})
 }

@@ -63,6 +63,7 @@ type job struct {
 	LastAttempt            bool `json:"last_attempt"`
 	Attempt                int
 	RunAlone               bool `json:"run_alone"`
+	IsolationWait          int  `json:"isolation_wait_ms"`
 }
 
 // apiRig is a cluster in virtual time, with the queue q.

@@ -150,8 +150,8 @@ func TestJobThatWasCutOffWaitsForItsHandler(t *testing.T) {
 		cut      func(*pushRig)
 		requests int
 	}{
-		"restart, by key":         {`,"order_by_key":true,"max_deliveries":1`, restart, 3},
-		"restart, by concurrency": {`,"concurrency":1,"max_deliveries":1`, restart, 3},
+		"restart, by key":             {`,"order_by_key":true,"max_deliveries":1`, restart, 3},
+		"restart, by key concurrency": {`,"key_concurrency":1,"max_deliveries":1`, restart, 3},
 		"crash": {`,"order_by_key":true`, func(r *pushRig) {
 			r.Node(r.describe().Push.Node).Kill(crashfs.DropAll, false)
 			r.Must(errors.Join(r.Start(), r.AwaitHealthy(r.T.Context())))
@@ -168,7 +168,6 @@ func TestJobThatWasCutOffWaitsForItsHandler(t *testing.T) {
 				r.publish("one", "two")
 				r.Pass(time.Second)
 				c.cut(r)
-				r.setPaused(false)
 				r.drain(0)
 				if got := r.requests(); len(got) != c.requests || got[1].at.Sub(got[0].at) < takes {
 					t.Errorf("there are %d requests, and the second came after %v", len(got), got[1].at.Sub(got[0].at))

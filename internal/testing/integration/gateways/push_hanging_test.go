@@ -100,7 +100,7 @@ func TestRestartDuringAHangUsesNoAttempt(t *testing.T) {
 	})
 }
 
-// The jobs whose requests were cut off still count for the queue's concurrency.
+// The jobs whose requests were cut off count for the queue's concurrency at first.
 func TestHangingKeyLeavesTheLastSlotAfterARestart(t *testing.T) {
 	withPush(t, 1, `,"concurrency":4,"partitions":1`, func(r *pushRig) {
 		r.serve(hangUnlessGood)

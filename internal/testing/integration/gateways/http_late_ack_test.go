@@ -1,0 +1,65 @@
+//go:build ci || processes
+
+package gateways_test
+
+import (
+	"net/http"
+	"testing"
+	"time"
+)
+
+// expired returns a job whose visibility timeout has passed.
+func (s *apiRig) expired() job {
+	s.publish(1, "key=k", "job")
+	j := s.take(1, "wait=5s&visibility=1s", 1)[0]
+	s.Pass(2 * time.Second)
+	return j
+}
+
+func (s *apiRig) wantLeaseEnded(verb string, j job) {
+	s.T.Helper()
+	s.wantCode(s.settle(s.Nodes, verb, j, "", http.StatusConflict), "lease_ended")
+}
+
+func TestLateAckCountsWhileNobodyHoldsTheJob(t *testing.T) {
+	withAPI(t, 3, `{"backoff":"0s"}`, func(s *apiRig) {
+		j := s.expired()
+		for _, verb := range []string{"extend", "nack", "reject"} {
+			s.wantLeaseEnded(verb, j)
+		}
+		s.losePower()
+		s.settle(2, "ack", j, "", http.StatusOK)
+		s.losePower()
+		s.take(1, "wait=2s", 0)
+		s.wantLeaseEnded("ack", j)
+
+		j = s.expired()
+		s.take(2, "visibility=5s", 1)
+		s.wantLeaseEnded("ack", j)
+		s.Pass(6 * time.Second)
+		s.ackAndTake("", j, http.StatusOK)
+		s.take(1, "wait=2s", 0)
+	})
+}
+
+func TestLateAckIsRefusedWithOrderByKey(t *testing.T) {
+	withAPI(t, 1, `{"backoff":"0s","order_by_key":true}`, func(s *apiRig) {
+		s.wantLeaseEnded("ack", s.expired())
+		s.take(1, "", 1)
+	})
+}
+
+// A program may send an ack from a finally block, after it has already reported the job's real outcome.
+func TestAckAfterAnotherVerdictChangesNothing(t *testing.T) {
+	withAPI(t, 1, `{"backoff":"0s","max_deliveries":10}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		for _, c := range []struct{ verb, fields string }{
+			{"nack", ""}, {"nack", `,"not_started":true`}, {"snooze", `,"delay":"1s"`}, {"nack", `,"interrupted":true`}, {"nack", `,"delay":"1s"`},
+		} {
+			j := s.take(1, "wait=5s", 1)[0]
+			s.settle(1, c.verb, j, c.fields, http.StatusOK)
+			s.wantLeaseEnded("ack", j)
+		}
+		s.take(1, "wait=5s", 1)
+	})
+}

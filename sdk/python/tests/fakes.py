@@ -99,3 +99,71 @@ class FakeNodes(unittest.TestCase):
 
     def first(self, action):
         return next(call for call in self.calls if call["action"] == action)
+
+
+def job(receipt, **fields):
+    usual = {"key": None, "value": "1", "deliveries": 1, "partition": 0, "visibility_ms": 90_000}
+    return {"job": receipt, "receipt": receipt, **usual, **fields}
+
+
+def marked(receipt, **fields):
+    return job(receipt, **{"run_alone": True, "isolation_wait_ms": 90_000, **fields})
+
+
+def taken(*messages):
+    return {"outcomes": True, "messages": messages}
+
+
+def taken_at_05(*messages):
+    return {"messages": messages}
+
+
+def refusing(action, code):
+    return lambda call: call["action"] == action and problem(409, code)
+
+
+class Broker:
+    """A fake node with a worker.
+
+    It responds to takes with the entries of `takes`, to which a test can add, and otherwise with no jobs.
+    Other requests succeed, unless `respond` returns a response.
+    """
+
+    def __init__(self, test, *takes, respond=lambda _: None):
+        self.takes = list(takes)
+        self.stop = threading.Event()
+        self._test = test
+        self._respond = respond
+        self.queue = test.fake(self._response)
+        self.calls = test.calls
+
+    def _response(self, call):
+        if special := self._respond(call):
+            return special
+        if call["action"] != "take":
+            return {"results": [{} for _ in call.get("receipts", ())]}
+        if not self.takes:
+            time.sleep(0.01)  # in place of a long poll
+        return {"acks": [{} for _ in call.get("ack", ())], **(self.takes.pop(0) if self.takes else taken())}
+
+    def work(self, handler, method="subscribe", **options):
+        subscribe = getattr(self.queue, method)
+        self._worker = threading.Thread(target=subscribe, args=("q", handler), kwargs={"stop": self.stop, **options})
+        self._worker.start()
+        self._test.addCleanup(self.close)
+
+    def close(self):
+        self.stop.set()
+        self._worker.join()
+
+    def of(self, action):
+        return [call for call in self.calls if call["action"] == action]
+
+    def acked(self):
+        return [r for call in self.calls for r in call.get("receipts" if call["action"] == "ack" else "ack", ())]
+
+    def given_back(self):
+        return [receipt for call in self.of("nack") if call.get("not_started") for receipt in call["receipts"]]
+
+    def withdrawn(self):
+        return [receipt for call in self.of("extend") if call.get("not_alone") for receipt in call["receipts"]]

@@ -10,87 +10,14 @@ from datetime import datetime, timezone
 from unittest.mock import patch
 from urllib.parse import unquote
 
-from fakes import LIMIT, FakeNodes, problem
+from fakes import LIMIT, Broker, FakeNodes, job, marked, problem, refusing, soon, taken, taken_at_05
 
-from fanfold import Attempt, History, JobError, JobInfo, Message, Reject, Snooze
+from fanfold import Attempt, History, JobError, JobInfo, Message, Reject, RetryAfter, Snooze
 from fanfold.testing import make_job
-
-
-def job(receipt, **fields):
-    usual = {"key": None, "value": "1", "deliveries": 1, "partition": 0, "visibility_ms": 90_000}
-    return {"job": receipt, "receipt": receipt, **usual, **fields}
-
-
-def marked(receipt, **fields):
-    return job(receipt, **{"run_alone": True, "isolation_wait_ms": 90_000, **fields})
-
-
-def taken(*messages):
-    return {"outcomes": True, "messages": messages}
-
-
-def taken_at_05(*messages):
-    return {"messages": messages}
-
-
-def soon(condition):
-    deadline = time.monotonic() + LIMIT
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError("the condition is still false")
-        time.sleep(0.01)
-
-
-def refusing(action, code):
-    return lambda call: call["action"] == action and problem(409, code)
 
 
 class PaperError(Exception):
     pass
-
-
-class Broker:
-    """A fake node with a worker.
-
-    It responds to takes with the entries of `takes`, to which a test can add, and otherwise with no jobs.
-    Other requests succeed, unless `respond` returns a response.
-    """
-
-    def __init__(self, test, *takes, respond=lambda _: None):
-        self.takes = list(takes)
-        self.stop = threading.Event()
-        self._test = test
-        self._respond = respond
-        self.queue = test.fake(self._response)
-        self.calls = test.calls
-
-    def _response(self, call):
-        if special := self._respond(call):
-            return special
-        if call["action"] != "take":
-            return {"results": [{} for _ in call.get("receipts", ())]}
-        if not self.takes:
-            time.sleep(0.01)  # in place of a long poll
-        return {"acks": [{} for _ in call.get("ack", ())], **(self.takes.pop(0) if self.takes else taken())}
-
-    def work(self, handler, method="subscribe", **options):
-        subscribe = getattr(self.queue, method)
-        self._worker = threading.Thread(target=subscribe, args=("q", handler), kwargs={"stop": self.stop, **options})
-        self._worker.start()
-        self._test.addCleanup(self.close)
-
-    def close(self):
-        self.stop.set()
-        self._worker.join()
-
-    def of(self, action):
-        return [call for call in self.calls if call["action"] == action]
-
-    def acked(self):
-        return [r for call in self.calls for r in call.get("receipts" if call["action"] == "ack" else "ack", ())]
-
-    def given_back(self):
-        return [receipt for call in self.of("nack") if call.get("not_started") for receipt in call["receipts"]]
 
 
 @patch("fanfold._worker.START_WITHIN", LIMIT)
@@ -121,21 +48,78 @@ class AttemptsTest(FakeNodes):
                 self.ended.wait()
 
         broker.work(handle, concurrency=2, grace=0)
-        soon(lambda: broker.acked() == ["a", "later"])
+        soon(lambda: broker.acked() == ["a", "later"] and broker.of("extend"))
         self.ended.set()
         report = broker.of("extend")[0]
         self.assertEqual((report["receipts"], report["started"], report.get("alone")), (["a"], True, None))
 
-    def test_a_child_that_the_signal_of_a_shutdown_ends_interrupts_its_job(self):
-        for shuts_down in (True, False):
-            with self.subTest(shuts_down=shuts_down):
+    @patch("fanfold._leases.SIGNALS_APART", LIMIT)
+    def test_errors_just_before_a_shutdown_hold_no_handler_and_are_interruptions_with_their_text(self):
+        started = []
 
-                def handle(_, shuts_down=shuts_down):
-                    if shuts_down:
-                        self.broker.stop.set()
-                    raise PaperError from subprocess.CalledProcessError(-15, "convert")
+        def plain(delivery):
+            started.append(delivery)
+            raise PaperError("the pool is broken")
 
-                self.assertEqual(self.verdict_for(taken(job("a")), handle).get("interrupted", False), shuts_down)
+        async def awaited(delivery):
+            plain(delivery)
+
+        for method, handler in (("subscribe", plain), ("subscribe", awaited), ("subscribe_batch", plain)):
+            with self.subTest(method=method, handler=handler.__name__):
+                started.clear()
+                broker = Broker(self, taken(job("a")), taken(job("b")), taken(job("c")))
+                broker.work(handler, method)
+                soon(lambda: len(started) == 3)
+                self.assertEqual(broker.of("nack"), [])
+                broker.close()
+                nacks = {receipt: call for call in broker.of("nack") for receipt in call["receipts"]}
+                self.assertEqual([nacks[receipt].get("interrupted") for receipt in "abc"], [True] * 3)
+                error = nacks["a"]["error"]
+                self.assertEqual((error["type"], error["message"]), (f"{__name__}.PaperError", "the pool is broken"))
+                self.assertIn("in plain", error["stack"])
+
+    def test_an_error_that_no_shutdown_follows_is_a_failure(self):
+        self.assertNotIn("interrupted", self.verdict_for(taken(job("a")), lambda _: PaperError()))
+
+    @patch("fanfold._leases.SIGNALS_APART", 2 * LIMIT)
+    def test_a_chosen_verdict_does_not_wait_for_a_shutdown(self):
+        for choice, want in ((Reject(), "reject"), (Snooze(1), "snooze"), (RetryAfter(1), "nack")):
+            verdict = self.verdict_for(taken(job("a")), lambda _, choice=choice: choice)
+            self.assertEqual((verdict["action"], verdict.get("interrupted")), (want, None))
+
+    def test_an_error_after_the_grace_period_keeps_its_text(self):
+        def handler(delivery):
+            self.broker.stop.set()
+            delivery.stopped.wait(LIMIT)
+            raise PaperError("half done")
+
+        verdict = self.verdict_for(taken(job("a")), handler, grace=0)
+        self.assertEqual((verdict["interrupted"], verdict["error"]["message"]), (True, "half done"))
+
+    def test_an_exit_in_a_handler_fails_its_job_and_ends_the_process_with_a_nonzero_status(self):
+        other = "threading.Thread(target=queue.subscribe, args=('other', print)).start()"
+        in_thread = "threading.Thread(target=queue.subscribe, args=('q', lambda _: sys.exit(0))).start()"
+        for program, status in (
+            ("queue.subscribe('q', lambda _: sys.exit(0))", 1),
+            ("queue.subscribe('q', lambda _: sys.exit(3))", 3),
+            ("queue.subscribe('q', print, decode=lambda _: sys.exit(256))", 1),
+            ("async def handle(_): sys.exit()\nqueue.subscribe('q', handle)", 1),
+            (f"{other}\nqueue.subscribe_batch('q', lambda _: sys.exit(None))", 1),
+            (f"{in_thread}\nqueue.subscribe('other', print)", 1),
+        ):
+
+            def node(call, program=program):
+                if call["action"] != "take":
+                    return {"results": [{}]}
+                is_ready = "other" not in program or any(seen["group"] == "other" for seen in self.calls)
+                return taken(job("a")) if call["group"] == "q" and is_ready else taken()
+
+            with self.subTest(program):
+                with self.assertRaises(subprocess.CalledProcessError) as raised:
+                    self.run_program(f"import sys\n{program}", node)
+                self.assertEqual(raised.exception.returncode, status)
+                self.assertEqual(self.first("nack")["error"]["type"], "SystemExit")
+                self.assertNotIn("interrupted", self.first("nack"))
 
     def test_a_long_stack_trace_keeps_the_frame_of_the_handler_and_an_unreadable_reason_is_no_obstacle(self):
         class Unreadable(Exception):
@@ -255,7 +239,13 @@ class AttemptsTest(FakeNodes):
         self.assertTrue(self.verdict_for(taken(job("a")), handler, grace=0)["interrupted"])
 
     def test_verdicts_during_the_grace_period(self):
-        for result, want in ((None, "ack"), (OSError("out of paper"), "nack"), (Snooze(0), "snooze")):
+        for result, want in (
+            (None, ("ack", None)),
+            (OSError("out of paper"), ("nack", True)),
+            (RetryAfter(1), ("nack", None)),
+            (Reject("bad"), ("reject", None)),
+            (Snooze(0), ("snooze", None)),
+        ):
             seen = []
 
             def handler(delivery, result=result, seen=seen):
@@ -267,7 +257,7 @@ class AttemptsTest(FakeNodes):
             with self.subTest(want):
                 verdict = self.verdict_for(taken(job("a")), handler)
                 self.assertEqual(seen, [False, True, False])
-                self.assertEqual((verdict["action"], verdict.get("interrupted")), (want, None))
+                self.assertEqual((verdict["action"], verdict.get("interrupted")), want)
 
     def test_0_5_gets_no_field_that_it_would_refuse(self):
         def stopped(delivery):

@@ -53,8 +53,11 @@ class ClientTest(FakeNodes):
         self.assertIn("cancelled", self.first("nack")["reason"])
 
     def test_a_job_whose_time_out_has_passed_on_the_way_is_not_started(self):
-        self.work(jobs(0.001, "a"), print, lambda _: problem(409, "lease_ended"))
-        self.assertTrue(self.first("nack")["not_started"])
+        started = []
+        self.work(jobs(0.001, "a"), started.append, lambda _: problem(409, "lease_ended"))
+        self.assertEqual((started, self.first("extend")["receipts"]), ([], ["a"]))
+        self.work(jobs(0.001, "a"), started.append, lambda _: problem(409, "cancelled"))
+        self.assertEqual((started, self.first("nack")["not_started"]), ([], True))
 
     def test_jobs_behind_a_handler_that_blocks_its_loop_go_back(self):
         returned = threading.Event()

@@ -61,7 +61,7 @@ export interface Job<T = unknown> {
   /** They can be passed on to a new job. Those of this single job, such as ce_id, are not enumerable. */
   readonly headers: Record<string, string>;
   /**
-   * Aborts when the handler must stop. Its result then no longer counts. The reason is a FanfoldError
+   * Aborts when the handler must stop. A return is then no ack, if the handler has read this field. The reason is a FanfoldError
    * with the code `lease_ended`, `cancelled`, `ran_too_long` or `shutdown`.
    */
   readonly signal: AbortSignal;
@@ -216,5 +216,6 @@ export function verdictOf(error: unknown, traced: unknown): Verdict {
 export function verdictAfterStop(stop: FanfoldError, thrown?: unknown): Verdict {
   if (stop.code !== "shutdown") return verdictOf(stop, thrown === stop ? undefined : thrown);
   if (thrown instanceof Snooze || thrown instanceof Reject) return verdictOf(thrown, thrown);
-  return { action: "nack", reason: stop.message, interrupted: true };
+  const error = thrown === undefined || thrown === stop ? undefined : verdictOf(thrown, thrown).error;
+  return { action: "nack", reason: stop.message, interrupted: true, error };
 }

@@ -25,6 +25,16 @@ const FRESH_MS = 2000;
 export const FIRST_ANSWER_MS = 3000;
 /** Each reason or delay needs a request of its own, and each open request a connection. */
 const MAX_OPEN_FAILURES = 8;
+/** A signal to a process group can make a handler fail this much sooner than the worker gets the signal. */
+const SIGNALS_APART_MS = 250;
+/** How long a worker remembers a success whose ack was refused, and waits for a handler that has lost its lease. */
+export const LATE_ACK_WITHIN_MS = 600_000;
+/** The codes with which the broker stops a job. No ack counts after them. */
+const FINAL_STOPS = ["cancelled", "ran_too_long"];
+
+/** What an extension can report about a marked job, and the fields with which it does so. */
+const REPORTS = { started: { started: true }, alone: { started: true, alone: true }, notAlone: { not_alone: true } };
+type Report = keyof typeof REPORTS;
 
 /** A worker's hold on a job, from the take until the broker confirms the answer. */
 export class Lease {
@@ -45,10 +55,10 @@ export class Lease {
   ranTooLong = false;
   /** Its handler has other jobs too. */
   batched = false;
-  /** For a job that runs alone: how far the report of its start has come. */
-  start: "unreported" | "reporting" | "confirmed" = "unreported";
-  /** It starts as the only job of the process, so the broker counts a crash against it. */
-  alone = false;
+  /** Extensions repeat it until the broker has responded. */
+  report: Report | undefined;
+  /** The broker has taken the job away, so it would refuse any answer but an ack. */
+  lost = false;
   #signalRead = false;
   /** Each job has its own, so that the listeners of a handler go away with the job. Most jobs never need one. */
   #shutdown: AbortController | undefined;
@@ -87,6 +97,11 @@ export class Lease {
     return this.#signalRead && this.controller.signal.aborted;
   }
 
+  /** Whether only the lease has ended, and the handler has not seen that, so that it does all its work. */
+  get mayAckLate(): boolean {
+    return this.ended?.code === "lease_ended" && !this.ranTooLong && !this.stopSeen;
+  }
+
   /** An outage only aborts the signal. A handler that never read it does all its work, so the broker gets its result. */
   get stopped(): FanfoldError | undefined {
     return this.ended ?? (this.#signalRead ? this.controller.signal.reason : undefined);
@@ -111,6 +126,11 @@ export class Leases {
   readonly #timer = setInterval(() => this.#tick(), TICK_MS);
   readonly #requests = new OpenRequests();
   #unsent: Lease[] = [];
+  /** Failures that wait for a possible shutdown, oldest first, each with the end of its wait. */
+  readonly #heldBack = new Map<Lease, number>();
+  /** The jobs that have succeeded without a confirmed ack, by name and oldest first. */
+  readonly #successes = new Map<string, { at: number; deliveries: number }>();
+  #shuttingDown = false;
   #openFailures = 0;
   /** So many answers wait that the worker must take no more jobs. */
   congested = false;
@@ -144,7 +164,55 @@ export class Leases {
     if (lease.verdict) return;
     const hasNewFields = verdict.error !== undefined || verdict.interrupted;
     lease.verdict = hasNewFields && !lease.outcomes ? { ...verdict, error: undefined, interrupted: undefined } : verdict;
-    this.#unsent.push(lease);
+    if (verdict === ACK) {
+      this.#successes.delete(lease.taken.job);
+      this.#successes.set(lease.taken.job, { at: performance.now(), deliveries: lease.taken.deliveries });
+    }
+    this.#enqueue(lease);
+  }
+
+  /** Records an ordinary error. It is an interruption if a shutdown has begun, or begins within SIGNALS_APART_MS. */
+  failUnlessShutdown(lease: Lease, failure: Verdict): void {
+    if (lease.verdict || this.#shuttingDown || !lease.outcomes) return this.answer(lease, { ...failure, interrupted: true });
+    lease.verdict = failure;
+    this.#heldBack.set(lease, performance.now() + SIGNALS_APART_MS);
+  }
+
+  /** Turns the failures that wait for a shutdown, and all later ones, into interruptions. */
+  beginShutdown(): void {
+    this.#shuttingDown = true;
+    for (const lease of this.#heldBack.keys()) lease.verdict = { ...lease.verdict!, interrupted: true };
+    this.#releaseFailures(Infinity);
+  }
+
+  #releaseFailures(dueAt: number): void {
+    for (const [lease, until] of this.#heldBack) {
+      if (until > dueAt) break;
+      this.#heldBack.delete(lease);
+      this.#enqueue(lease);
+    }
+    this.flush();
+  }
+
+  #enqueue(lease: Lease): void {
+    if (lease.lost && lease.verdict !== ACK) this.held.delete(lease);
+    else this.#unsent.push(lease);
+  }
+
+  /** Whether an earlier delivery of the job has succeeded in this worker, and its ack has not counted. */
+  hasSucceeded({ taken }: Lease): boolean {
+    const success = this.#successes.get(taken.job);
+    if (!success) return false;
+    this.#successes.delete(taken.job);
+    // A rewind resets the delivery count, and its jobs must run again.
+    return taken.deliveries > success.deliveries && performance.now() - success.at < LATE_ACK_WITHIN_MS;
+  }
+
+  #forgetOldSuccesses(): void {
+    for (const [name, { at }] of this.#successes) {
+      if (performance.now() - at < LATE_ACK_WITHIN_MS) break;
+      this.#successes.delete(name);
+    }
   }
 
   /** Returns the acks that a take can carry, and sends all other answers. */
@@ -198,25 +266,25 @@ export class Leases {
 
   settled(lease: Lease, error: FanfoldError | undefined, repeated: boolean): void {
     if (!this.held.delete(lease)) return;
+    if (error && !FINAL_STOPS.includes(error.code)) this.#forgetOldSuccesses();
+    else if (lease.verdict === ACK) this.#successes.delete(lease.taken.job);
     // A job that has not started cannot run twice, and an abandon may already have returned it.
     if (!error || lease.stopped || lease.verdict === NOT_STARTED) return;
     const doubt = repeated ? ", but an earlier attempt may have counted" : "";
     this.transport.warn(`the ${lease.verdict?.action} of job ${lease.taken.job} is refused${doubt}: ${error.message}`);
   }
 
-  /** Reports that a marked job is about to start. Ticks repeat the report until `lease.start` is confirmed. */
-  reportStart(lease: Lease, alone: boolean): void {
-    lease.alone = alone;
-    lease.start = "reporting";
+  /** Tells the broker how a marked job runs. `lease.report` is undefined again once the broker has responded. */
+  report(lease: Lease, report: Report): void {
+    lease.report = report;
     void this.extend([lease]);
   }
 
   /** Makes one attempt. If it is late, a tick makes another, without waiting for this one. */
   async extend(leases: Lease[]): Promise<void> {
     const sentAt = performance.now();
-    const { attempts, intervalMs, taken, start } = leases[0]!;
-    const started = start === "reporting" ? true : undefined;
-    const shuttingDown = !started && leases.every((lease) => lease.reportsShutdown) ? true : undefined;
+    const { attempts, intervalMs, taken, report } = leases[0]!;
+    const shuttingDown = !report && leases.every((lease) => lease.reportsShutdown) ? true : undefined;
     const urgentMs = attempts < URGENT_EXTENSIONS ? Math.max(intervalMs * EXTEND_PATIENCE, MIN_EXTEND_PATIENCE_MS) : Infinity;
     const lateAfterMs = Math.min(this.transport.lateAfterMs("extend"), urgentMs);
     // With a fixed rhythm, a round-robin balancer could send every attempt to the same node.
@@ -225,25 +293,35 @@ export class Leases {
       lease.attempts++;
       lease.extendAt = againAt;
     }
-    const alone = started && leases[0]!.alone ? true : undefined;
-    const fields = { visibility: duration("visibility", taken.visibility_ms), started, alone, shutting_down: shuttingDown };
+    const fields = { visibility: duration("visibility", taken.visibility_ms), ...(report && REPORTS[report]), shutting_down: shuttingDown };
     const errors = this.#errorsOf("extend", leases, await this.#start("extend", leases, fields, lateAfterMs).response);
     for (const [i, lease] of leases.entries()) {
       const error = errors[i];
       if (!error) {
         lease.attempts = 0;
         lease.confirmedAt = Math.max(lease.confirmedAt, sentAt);
-        if (started) lease.start = "confirmed";
+        if (lease.report === report) lease.report = undefined;
         // The success of an earlier extension must not delay the repetition of a report.
         const unannounced = lease.reportsShutdown && !shuttingDown;
-        if (lease.start !== "reporting" && !unannounced) lease.extendAt = lease.confirmedAt + lease.intervalMs;
+        if (!lease.report && !unannounced) lease.extendAt = lease.confirmedAt + lease.intervalMs;
       } else if (!error.temporary) {
-        const code = ["cancelled", "ran_too_long"].includes(error.code) ? error.code : "lease_ended";
-        lease.extendAt = Infinity;
-        lease.ranTooLong ||= code === "ran_too_long";
-        this.stop(lease, new FanfoldError(code, error.message, { cause: error }));
+        this.#extensionRefused(lease, report, error);
       }
     }
+  }
+
+  #extensionRefused(lease: Lease, report: Report | undefined, error: FanfoldError): void {
+    if (report === "notAlone" && ["invalid", "conflict"].includes(error.code)) {
+      // Fanfold 0.6 does not know the field. The lease is unharmed, and the next extension is an ordinary one.
+      if (lease.report) this.transport.warn(`a crash still counts against job ${lease.taken.job}, because the broker refuses: ${error.message}`);
+      lease.report = undefined;
+      return;
+    }
+    const code = FINAL_STOPS.includes(error.code) ? error.code : "lease_ended";
+    lease.extendAt = Infinity;
+    lease.lost ||= error.code === "lease_ended";
+    lease.ranTooLong ||= code === "ran_too_long";
+    this.stop(lease, new FanfoldError(code, error.message, { cause: error }));
   }
 
   close(): void {
@@ -280,9 +358,11 @@ export class Leases {
         this.#abort(lease, new FanfoldError("lease_ended", "no node has extended it in time, so another worker may have it"));
       }
     }
+    // Node runs timers before it reads signals, so a signal that has waited behind blocking code gets its turn first.
+    if (this.#heldBack.size > 0) setImmediate(() => this.#releaseFailures(now));
     this.flush();
     // A partition without a leader must not hold up the extensions of the others.
-    const requests = requestsOf(due, ({ taken, start, reportsShutdown }) => `${taken.partition} ${taken.visibility_ms} ${start} ${reportsShutdown}`);
+    const requests = requestsOf(due, ({ taken, report, reportsShutdown }) => `${taken.partition} ${taken.visibility_ms} ${report} ${reportsShutdown}`);
     for (const leases of requests) void this.extend(leases);
   }
 

@@ -2,10 +2,10 @@ import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf, traceOf } from "./errors.js";
-import { isCutShort, orElse, UNREADABLE } from "./causes.js";
-import { isIsolating, isolate, participants, type Participant } from "./isolation.js";
+import { orElse, UNREADABLE } from "./causes.js";
+import { Turn, isIsolating, participants, type Participant } from "./isolation.js";
 import { ACK, Delivery, NOT_STARTED, Snooze, choosesVerdict, revive, verdictAfterStop, verdictOf, type Decode, type Job } from "./job.js";
-import { Leases, type Lease } from "./leases.js";
+import { LATE_ACK_WITHIN_MS, Leases, type Lease } from "./leases.js";
 import type { BatchMiddleware, Middleware } from "./middleware.js";
 import { Takes } from "./takes.js";
 import { backoff, until } from "./timers.js";
@@ -47,8 +47,6 @@ const LAST_ATTEMPT_PAUSE_MS = 1000;
 const START_WITHIN_MS = 250;
 /** How long a shutdown, or a job that runs alone, waits for handlers that were told to stop. */
 const STOP_WITHIN_MS = 1000;
-/** How much sooner than the worker a child process may react to a signal that both have got. */
-const SIGNALS_APART_MS = 250;
 /** How long a shutdown waits for the broker after the last handler. */
 const SETTLE_WITHIN_MS = 10_000;
 /** A worker gives up if all its handlers still run for this time after they were told to stop. */
@@ -63,6 +61,7 @@ export class BadHandler extends TypeError {}
 
 /** One subscription. It has one take at a time, for all free handlers. */
 export class Worker<T> implements Participant {
+  markedEndedAt = -Infinity;
   readonly #concurrency: number;
   readonly #batchSize: number;
   readonly #decode: Decode<T> | undefined;
@@ -116,6 +115,7 @@ export class Worker<T> implements Participant {
 
   #beginShutdown(): void {
     this.#stopping = true;
+    this.#leases.beginShutdown();
     for (const lease of this.#runningJobs()) lease.announceShutdown(this.#shutdownReason);
     this.#onFree();
     this.#onStop();
@@ -124,6 +124,10 @@ export class Worker<T> implements Participant {
   /** Whether the caller is one of the running handlers. */
   isCaller(): boolean {
     return this.#calls.has(currentCall.getStore() ?? []);
+  }
+
+  runsMarkedJob(): boolean {
+    return this.#runningJobs().some((lease) => lease.taken.run_alone);
   }
 
   isBusy(): boolean {
@@ -165,7 +169,8 @@ export class Worker<T> implements Participant {
   #watch(): void {
     const stuck = this.#calls.size === this.#concurrency && this.#allStopped();
     this.#stuckMs = stuck ? this.#stuckMs + WATCH_MS : 0;
-    if (this.#stuckMs > STUCK_MS) {
+    const maySucceed = stuck && this.#runningJobs().some((lease) => lease.mayAckLate);
+    if (this.#stuckMs > (maySucceed ? LATE_ACK_WITHIN_MS : STUCK_MS)) {
       this.#giveUp(new FanfoldError("stuck", `all handlers of ${this.topic} were told to stop, and still run; restart the process`));
     }
     this.#onFree(); // the safe concurrency grows with time
@@ -266,16 +271,26 @@ export class Worker<T> implements Participant {
     const repeated: Lease[] = [];
     for (const lease of leases) {
       const earlier = this.#earlierAttempts(lease);
-      for (const other of earlier) this.#leases.stop(other, new FanfoldError("lease_ended", "the broker has delivered it again"));
+      for (const other of earlier) {
+        other.lost = true;
+        this.#leases.stop(other, new FanfoldError("lease_ended", "the broker has delivered it again"));
+      }
       const hanging = earlier.filter((other) => other.ranTooLong).length;
       // Any job of a batch may be the one that hangs, so each is retried alone before it is blamed.
       const hangsAlone = earlier.some((other) => other.ranTooLong && !other.batched);
-      if (hangsAlone && 2 * hanging >= this.#concurrency) {
+      if (this.#leases.hasSucceeded(lease)) {
+        this.#ackRedelivery(lease);
+      } else if (hangsAlone && 2 * hanging >= this.#concurrency) {
         // One job must not take all handlers away from the others.
         const message = `earlier attempts of this job still hang in ${hanging} of this worker's ${this.#concurrency} handlers`;
-        this.#fail(lease, new FanfoldError("stuck", message), undefined);
+        this.transport.warn(`job ${lease.taken.job} has failed at delivery ${lease.taken.deliveries}: ${message}`);
+        this.#leases.answer(lease, verdictOf(new FanfoldError("stuck", message), undefined));
+      } else if (lease.taken.run_alone && this.#mustWait([lease])) {
+        // The job was marked because this process was blocked. It has not crashed, so it needs no pause.
+        this.#leases.report(lease, "started");
+        singles.push([lease]);
       } else if (lease.taken.run_alone) {
-        void this.#runAlone(lease);
+        void this.#runMarked(lease);
       } else if (!lease.taken.last_attempt) {
         if (hanging > 0) singles.push([lease]);
         else (earlier.length > 0 ? repeated : fresh).push(lease);
@@ -295,6 +310,12 @@ export class Worker<T> implements Participant {
     return [...singles, ...chunks(fresh, this.#batchSize), ...chunks(repeated, this.#batchSize)];
   }
 
+  /** The broker refuses a late ack while the job is held again, even if this same worker holds it. */
+  #ackRedelivery(lease: Lease): void {
+    this.transport.warn(`job ${lease.taken.job} has already succeeded in this worker, so its redelivery is acknowledged`);
+    this.#leases.answer(lease, ACK);
+  }
+
   #giveBack(leases: Lease[]): void {
     for (const lease of leases) this.#leases.answer(lease, NOT_STARTED);
   }
@@ -311,10 +332,16 @@ export class Worker<T> implements Participant {
 
   async #runAfterEarlierAttempts(call: Lease[]): Promise<void> {
     const cancelled = () => this.#stopping || isIsolating() || call.some((lease) => lease.controller.signal.aborted);
+    const earlier = call.flatMap((lease) => this.#earlierAttempts(lease));
     this.#waiting.add(call);
     await until(() => cancelled() || !this.#mustWait(call), Infinity);
     this.#waiting.delete(call);
-    if (!cancelled() && !this.#mustWait(call)) return this.#launch(call);
+    const succeeded = new Set(earlier.filter((other) => other.verdict === ACK).map((other) => other.taken.job));
+    for (const lease of call) {
+      if (succeeded.has(lease.taken.job) && !lease.controller.signal.aborted) this.#ackRedelivery(lease);
+    }
+    const open = call.filter((lease) => !lease.verdict);
+    if (open.length > 0 && !cancelled() && !this.#mustWait(open)) return this.#launch(open);
     for (const lease of call.filter((waiting) => waiting.ranTooLong)) {
       // The earlier handler has outlasted the maximum running time too. That counts, or the job would wait forever.
       for (const other of this.#earlierAttempts(lease)) other.ranTooLong = true;
@@ -324,19 +351,39 @@ export class Worker<T> implements Participant {
     this.#onFree();
   }
 
-  async #runAlone(lease: Lease): Promise<void> {
-    const call = [lease];
+  async #runMarked(lease: Lease): Promise<void> {
+    const turn = new Turn(lease.taken.isolation_wait_ms ?? 0);
     let gaveUp = false; // it stays true, because the job has then left its place among the waiting ones
     const cancelled = () => (gaveUp ||= this.#stopping || lease.controller.signal.aborted || this.#allHandlersHang());
-    this.transport.warn(`job ${lease.taken.job} may have crashed its earlier workers, so this process pauses to run it alone`);
-    await isolate(lease.taken.isolation_wait_ms ?? 0, cancelled, async (company) => {
-      if (cancelled() || company === "marked" || this.#calls.size + this.#waiting.size >= this.#concurrency) return this.#giveBack(call);
-      this.#leases.reportStart(lease, company === "none");
-      await until(() => cancelled() || lease.start === "confirmed", Infinity);
-      if (cancelled()) return this.#giveBack(call);
-      this.#launch(call);
-      if (lease.alone) await until(() => !this.#calls.has(call) || this.#ignoresStop(lease), Infinity);
-    });
+    try {
+      if (!turn.isOver()) this.transport.warn(`job ${lease.taken.job} may have crashed its earlier workers, so this process pauses to run it alone`);
+      if (!(await turn.wait(cancelled)) || this.#calls.size + this.#waiting.size >= this.#concurrency) {
+        this.#giveBack([lease]);
+      } else if (turn.alone) {
+        await this.#runAlone(lease, turn, cancelled);
+      } else {
+        this.transport.warn(`the pause for job ${lease.taken.job} has reached its limit; it starts beside other jobs`);
+        this.#leases.report(lease, "started");
+        this.#launch([lease]);
+      }
+    } finally {
+      turn.end();
+    }
+  }
+
+  /** Returns when other jobs may start. */
+  async #runAlone(lease: Lease, turn: Turn, cancelled: () => boolean): Promise<void> {
+    const call = [lease];
+    this.#leases.report(lease, "alone");
+    await until(() => cancelled() || !lease.report, Infinity);
+    if (cancelled()) return this.#giveBack(call);
+    this.#launch(call);
+    const hasEnded = () => !this.#calls.has(call) || this.#ignoresStop(lease);
+    await until(() => hasEnded() || turn.isOver(), Infinity);
+    if (hasEnded()) return;
+    this.transport.warn(`the pause for job ${lease.taken.job} has reached its limit; it continues beside other jobs`);
+    this.#leases.report(lease, "notAlone");
+    await until(() => hasEnded() || !lease.report, Infinity);
   }
 
   #launch(call: Lease[]): void {
@@ -373,6 +420,7 @@ export class Worker<T> implements Participant {
   }
 
   #forget(lease: Lease): void {
+    if (lease.taken.run_alone) this.markedEndedAt = performance.now();
     const others = this.#earlierAttempts(lease).filter((other) => other !== lease);
     if (others.length > 0) this.#running.set(lease.taken.job, others);
     else this.#running.delete(lease.taken.job);
@@ -380,31 +428,36 @@ export class Worker<T> implements Participant {
 
   async #handle(jobs: Map<Job<T>, Lease>): Promise<void> {
     let failed: Failed<T>;
+    let mistake: BadHandler | undefined;
     try {
       failed = await this.handler([...jobs.keys()]);
       if (failed && !(failed instanceof Map && [...failed.keys()].every((job) => jobs.has(job)))) {
         throw new BadHandler("a batch handler must return nothing, or a Map from its failed jobs to their errors");
       }
     } catch (error) {
-      if (error instanceof BadHandler) this.#giveUp(error);
+      if (error instanceof BadHandler) mistake = error;
       failed = new Map([...jobs.keys()].map((job) => [job, error]));
     }
-    if (failed && [...failed.values()].some((error) => isCutShort(error, this.#shutdownReason))) await until(() => this.#stopping, SIGNALS_APART_MS);
     // After a stop of one job, the handler may have returned or thrown before it reached the others.
     const sawStop = [...jobs.values()].some((lease) => lease.stopSeen);
     for (const [job, lease] of jobs) {
       const error = failed && failed.has(job) ? revive(failed.get(job)) : undefined;
+      const hasFailed = failed instanceof Map && failed.has(job);
+      if (lease.mayAckLate && !hasFailed && !sawStop) this.#leases.answer(lease, ACK);
       // A handler that was told to stop may return with half of its work done.
-      if (lease.stopped) this.#leases.answer(lease, verdictAfterStop(lease.stopped, error));
-      else if (this.#stopping && isCutShort(error, this.#shutdownReason)) this.#leases.answer(lease, verdictAfterStop(this.#shutdownReason, error));
-      else if (failed && failed.has(job) && (!sawStop || choosesVerdict(error))) this.#fail(lease, error, error);
+      else if (lease.stopped) this.#leases.answer(lease, verdictAfterStop(lease.stopped, error));
+      else if (hasFailed && (!sawStop || choosesVerdict(error))) this.#fail(lease, error, error);
       else if (sawStop) this.#leases.answer(lease, { action: "nack", reason: "another job of its batch was stopped", interrupted: true });
       else this.#leases.answer(lease, ACK);
     }
+    if (mistake) this.#giveUp(mistake);
   }
 
   #fail(lease: Lease, error: unknown, traced: unknown): void {
-    this.#leases.answer(lease, verdictOf(error, traced));
+    // A job that itself ends the worker has failed, or it would end one worker after another without a limit.
+    const isOrdinary = !choosesVerdict(error) && (this.#stopping || !(error instanceof BadHandler));
+    if (isOrdinary) this.#leases.failUnlessShutdown(lease, verdictOf(error, traced));
+    else this.#leases.answer(lease, verdictOf(error, traced));
     if (error instanceof Snooze) return;
     const brief = error !== traced || choosesVerdict(error);
     const text = orElse(() => (brief ? String(error) : traceOf(error)), UNREADABLE);

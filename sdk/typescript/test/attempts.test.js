@@ -4,36 +4,11 @@ import { once } from "node:events";
 import { hostname } from "node:os";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Reject, Snooze } from "../dist/index.js";
+import { Reject, RetryAfter, Snooze } from "../dist/index.js";
 import { makeJob } from "../dist/testing.js";
-import { fake, limit, never, problem, soon } from "./fake.js";
+import { broker, fake, job, limit, marked, never, problem, soon, taken, takenAt05 } from "./fake.js";
 
-const job = (receipt, fields) => ({ job: receipt, receipt, key: null, value: "1", deliveries: 1, visibility_ms: 90_000, ...fields });
-const marked = (receipt, fields) => job(receipt, { run_alone: true, isolation_wait_ms: 90_000, ...fields });
 const last = (receipt) => job(receipt, { last_attempt: true });
-/** The responses to a take at this release, and at Fanfold 0.5. */
-const taken = (...messages) => ({ outcomes: true, messages });
-const takenAt05 = (...messages) => ({ messages });
-
-/**
- * Starts a fake node. It responds to takes with the entries of `takes`, to which a test can add, and otherwise
- * with no jobs. Other requests succeed, unless `respond` returns a response.
- */
-async function broker(t, takes, respond = () => {}) {
-  const node = await fake(t, async (call) => {
-    const special = await respond(call);
-    if (special) return special;
-    if (call.action === "abandon") return {};
-    if (call.action !== "take") return { results: call.receipts.map(() => ({})) };
-    if (takes.length === 0) await sleep(10); // in place of a long poll
-    return { acks: call.ack?.map(() => ({})), ...(takes.shift() ?? taken()) };
-  });
-  const of = (action) => node.calls.filter((call) => call.action === action);
-  const acked = () => node.calls.flatMap((call) => call.ack ?? (call.action === "ack" ? call.receipts : []));
-  const givenBack = () => of("nack").filter((call) => call.not_started).flatMap((call) => call.receipts);
-  return { ...node, of, acked, givenBack };
-}
-
 const isVerdict = (call) => call.receipts && call.action !== "extend";
 
 /** Runs a handler for one job, and returns the request with its verdict. */
@@ -139,7 +114,9 @@ for (const [name, end, want] of [
 
 for (const [name, end, want] of [
   ["returns", () => {}, { action: "ack" }],
-  ["throws", () => raise(new Error("out of paper")), { action: "nack" }],
+  ["throws", () => raise(new Error("out of paper")), interrupted],
+  ["asks for a retry", () => raise(new RetryAfter(1)), { action: "nack" }],
+  ["rejects", () => raise(new Reject("bad")), { action: "reject" }],
   ["snoozes", () => raise(new Snooze(0)), { action: "snooze" }],
   ["is aborted by job.shutdown", (delivery) => sleep(limit.timeout, undefined, { signal: delivery.shutdown }), interrupted],
 ]) {
@@ -356,20 +333,48 @@ test("a marked job starts beside a handler that hangs, and is not reported as al
     takes.push(taken(marked("a", { isolation_wait_ms: 50 })), taken(job("later")));
     await soon(() => acked().includes("later"));
   }, { concurrency: 2 });
-  await soon(() => acked().includes("hangs"));
+  await soon(() => acked().includes("hangs") && of("extend").length > 0);
   const { receipts, started, alone } = of("extend")[0];
   assert.deepEqual([acked(), receipts, started, alone], [["a", "later", "hangs"], ["a"], true, undefined]);
 });
 
-test("a child that the signal of a shutdown ends interrupts its job", limit, async (t) => {
-  for (const shutsDown of [true, false]) {
-    const stop = new AbortController();
-    const verdict = await verdictFor(t, taken(job("a")), () => {
-      if (shutsDown) stop.abort();
-      throw new Error("the export failed", { cause: Object.assign(new Error("convert"), { signal: "SIGTERM" }) });
-    }, { signal: stop.signal });
-    assert.equal(verdict.interrupted ?? false, shutsDown);
+for (const method of ["subscribe", "subscribeBatch"]) {
+  test(`errors of ${method} just before a shutdown hold no handler, and are interruptions with their text`, limit, async (t) => {
+    t.mock.method(performance, "now", () => 0); // the wait for a shutdown never ends
+    const { queue, of } = await broker(t, [taken(job("a")), taken(job("b")), taken(job("c"))]);
+    void queue[method]("q", function print() {
+      throw new PaperError("the pool is broken");
+    });
+    await soon(() => of("take").length > 3);
+    assert.deepEqual(of("nack"), []);
+    await queue.close();
+    assert.deepEqual(of("nack").filter((call) => call.interrupted).flatMap((call) => call.receipts).toSorted(), ["a", "b", "c"]);
+    const { error } = of("nack")[0];
+    assert.deepEqual([error.type, error.message], ["PaperError", "the pool is broken"]);
+    assert.match(error.stack, /^at print/);
+  });
+}
+
+test("an error that no shutdown follows is a failure", limit, async (t) => {
+  assert.deepEqual(summary(await verdictFor(t, taken(job("a")), () => raise(new PaperError()))), { action: "nack" });
+});
+
+test("a chosen verdict does not wait for a shutdown", limit, async (t) => {
+  t.mock.method(performance, "now", () => 0);
+  for (const [choice, action] of [[new Reject(), "reject"], [new Snooze(1), "snooze"], [new RetryAfter(1), "nack"]]) {
+    assert.deepEqual(summary(await verdictFor(t, taken(job("a")), () => raise(choice))), { action });
   }
+});
+
+test("an error after the grace period keeps its text", limit, async (t) => {
+  const verdict = await verdictFor(t, taken(job("a")), (delivery, queue) => outlastGrace(delivery, queue).then(() => raise(new Error("half done"))));
+  assert.deepEqual([verdict.interrupted, verdict.error.message], [true, "half done"]);
+});
+
+test("a handler that ends the worker by a mistake fails its job", limit, async (t) => {
+  const { queue, of } = await broker(t, [taken(job("a"))]);
+  await assert.rejects(queue.subscribe("q", () => Reject), TypeError);
+  assert.deepEqual(summary(of("nack")[0]), { action: "nack" });
 });
 
 test("an error that cannot be read fails its job, and not the process", limit, async (t) => {

@@ -61,9 +61,12 @@ test("an extension passes a node that hangs, and a stopped job is not acked", li
 });
 
 test("a job whose time-out has passed on the way is not started", limit, async (t) => {
-  const { queue, calls } = await fake(t, (call, n) => (n === 1 ? jobs(0.001, "a") : problem(409, "lease_ended")));
-  await assert.rejects(queue.subscribe("q", () => {}));
-  assert.ok(calls.some((call) => call.not_started));
+  for (const [code, givenBack] of [["lease_ended", []], ["cancelled", ["a"]]]) {
+    const { queue, calls } = await fake(t, (call, n) => (n === 1 ? jobs(0.001, "a") : problem(409, code)));
+    let started = false;
+    await assert.rejects(queue.subscribe("q", () => (started = true)));
+    assert.deepEqual([started, receiptsOf(calls.filter((call) => call.not_started), "nack")], [false, givenBack]);
+  }
 });
 
 test("jobs behind a handler that blocks the event loop go back", limit, async (t) => {

@@ -8,7 +8,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextvars import Context
 from functools import partial
-from subprocess import CalledProcessError
 from typing import Any
 
 from ._background import Mailbox, spawn
@@ -20,10 +19,8 @@ from ._log import log
 from ._middleware import check_middleware, is_async, run_async, run_plain
 from ._options import Decode, Middleware
 from ._threads import Loop, start_thread
-from ._traces import MAX_CAUSES
 from ._wire import leaves_of, text_of
 
-STOP_STATUSES = (-15, -2, 143, 130)  # of a child that SIGTERM or SIGINT has ended, also behind a shell
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 
 
@@ -33,21 +30,6 @@ def _unwrapped(error: BaseException) -> BaseException:
     return leaves[0] if all(choice_of(leaf) for leaf in leaves) else error
 
 
-def _is_cut_short(error: BaseException) -> bool:
-    """Whether an error comes from a cancellation, or from a child process that SIGTERM or SIGINT has ended."""
-    if choice_of(error):
-        return False
-    cause: BaseException | None = error
-    for _ in range(MAX_CAUSES):
-        if isinstance(cause, asyncio.CancelledError | KeyboardInterrupt):
-            # A timeout of asyncio has a cancellation as its cause.
-            return not isinstance(error, TimeoutError | asyncio.TimeoutError)
-        if isinstance(cause, CalledProcessError) and cause.returncode in STOP_STATUSES:
-            return True
-        cause = cause and (cause.__cause__ or cause.__context__)
-    return False
-
-
 class Call:
     """One call of the handler. The handler's thread writes `verdicts`, and the worker reads them afterwards."""
 
@@ -55,7 +37,7 @@ class Call:
         self.leases = leases
         self.since = monotonic()
         self.verdicts: dict[Lease, Verdict] = {}
-        self.cut_short: set[Lease] = set()  # their errors are no failures if the worker is shutting down
+        self.ordinary_errors: set[Lease] = set()  # these jobs are only interrupted if the worker is shutting down
         self.jobs: dict[Job[Any], Lease] = {}
         self.task: asyncio.Task[None] | None = None
         self.fatal: BaseException | None = None  # it ends the worker
@@ -78,6 +60,9 @@ class Call:
                 self.jobs[Job(lease, decode)] = lease
             except Exception as error:
                 self.fail(lease, _unwrapped(error))
+            except SystemExit as error:
+                self.fail(lease, error)
+                raise
         if callable(decode) and any(inspect.iscoroutine(job.data) for job in self.jobs):
             self.fatal = TypeError(ASYNC_DECODE)
             raise self.fatal
@@ -93,12 +78,12 @@ class Call:
         for job, lease in self.jobs.items():
             own = result.get(job) if batches and isinstance(result, Mapping) else result
             error = _unwrapped(own) if isinstance(own, BaseException) else None
-            if stop := lease.given_up:  # the handler may have returned with half of its work done
+            if lease.may_ack_late and error is None and not saw_stop:
+                self.verdicts[lease] = ACK
+            elif stop := lease.given_up:  # the handler may have returned with half of its work done
                 self.verdicts[lease] = verdict_after_stop(stop, error)
             elif error is not None and (not saw_stop or choice_of(error)):
                 self.fail(lease, error)
-                if _is_cut_short(error):
-                    self.cut_short.add(lease)
             elif saw_stop:  # the handler may have returned or raised before it reached this job
                 self.verdicts[lease] = Verdict("nack", "another job of its batch was stopped", interrupted=True)
             else:
@@ -106,6 +91,8 @@ class Call:
 
     def fail(self, lease: Lease, error: BaseException) -> None:
         self.verdicts[lease] = verdict_of(error, error)
+        if not choice_of(error):
+            self.ordinary_errors.add(lease)
         if choice_of(error) != "Snooze":
             trace = None if choice_of(error) else error
             delivery = lease.taken["deliveries"]
@@ -116,9 +103,13 @@ class Call:
         task = self.task
         if task and all(lease.stop_reason for lease in self.leases) and not task.get_loop().is_closed():
             self.task = None
+            task.get_loop().call_soon_threadsafe(self._cancel, task)
+
+    def _cancel(self, task: asyncio.Task[None]) -> None:
+        """It runs on the handler's loop, so a handler that blocks the loop until it returns has not seen the stop."""
+        if task.cancel():
             for lease in self.leases:
                 lease.stopped.noticed = True
-            task.get_loop().call_soon_threadsafe(task.cancel)
 
     def _mistake_in(self, result: object, batches: bool) -> str | None:
         """Finds mistakes that would fail each job of the queue."""

@@ -3,23 +3,32 @@
 A crash also ends the attempts of all other jobs in the process. To find out which job is at fault, the broker marks
 a job whose workers were lost twice in a row. The state here is shared by all clients and subscriptions, because
 a crash ends all of them. Only the library's thread uses it.
+
+The pause is limited, because any job may be long, or may wait for another one. Marked jobs that follow each other
+count their limits from the arrival of the first, so that together they pause the process only once. A job that gets
+too little of that pause loses nothing: if it crashes the process, it has a longer limit in a new process.
 """
 
+import math
 import os
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
-from typing import Literal, Protocol
+from collections.abc import Callable
+from typing import Protocol
 
 from ._background import until
+from ._clock import monotonic
 
 CONFIRM_WITHIN = 3.0  # how long a marked job waits for the broker to confirm the results of the jobs before it
-
-# Which other jobs the process has when the wait of a marked job ends. It must not start beside another marked one.
-Company = Literal["none", "ordinary", "marked"]
+FOLLOW_WITHIN = 1.0  # a marked job that arrives this soon after the end of another one shares its pause
 
 
 class Participant(Protocol):
-    """A worker, as far as isolation needs to know it."""
+    """A worker, as far as the other workers of its process need to know it."""
+
+    marked_ended_at: float
+    """When the handler of a marked job last ended."""
+
+    def runs_marked_job(self) -> bool:
+        """Whether the handler of a marked job is running, alone or not."""
 
     def is_busy(self) -> bool:
         """Whether a handler is running, other than one that has ignored its stop."""
@@ -30,9 +39,13 @@ class Participant(Protocol):
     def resume(self) -> None:
         """Tells the worker that it may take jobs again."""
 
+    def fail(self, error: BaseException) -> None:
+        """Shuts the worker down, and makes its subscribe raise the error."""
+
 
 participants: set[Participant] = set()
-_turns: list[object] = []  # one entry for each marked job that waits or runs; the first entry has its turn
+_turns: list["Turn"] = []  # one entry for each marked job that waits or runs alone; the first entry has its turn
+_paused_at = -math.inf  # when the first of the marked jobs that share a pause arrived
 
 
 def _after_fork() -> None:
@@ -49,37 +62,50 @@ def is_isolating() -> bool:
     return bool(_turns)
 
 
-def request_turn() -> object:
-    """Pauses all workers at once. The caller must pass the result to `isolated`."""
-    turn = object()
-    _turns.append(turn)
-    return turn
+def _follows_marked_job() -> bool:
+    recently = monotonic() - FOLLOW_WITHIN
+    return bool(_turns) or any(worker.runs_marked_job() or worker.marked_ended_at > recently for worker in participants)
 
 
-@asynccontextmanager
-async def isolated(turn: object, within: float, cancelled: Callable[[], bool]) -> AsyncIterator[Company]:
-    """Runs the block when the process is idle, `within` seconds have passed, or `cancelled` is true.
+class Turn:
+    """The part that one marked job has in a pause. All workers are paused from its creation until `end`."""
 
-    The workers resume after the block. The wait is limited because a handler may hang.
-    """
+    def __init__(self, limit: float) -> None:
+        global _paused_at
+        if not _follows_marked_job():
+            _paused_at = monotonic()
+        self.alone = False  # the broker may believe that the job runs alone, so no other job may start
+        self._deadline = _paused_at + limit
+        _turns.append(self)
 
-    def is_idle() -> bool:
-        return _turns[0] is turn and not any(worker.is_busy() for worker in participants)
+    def is_over(self) -> bool:
+        return monotonic() >= self._deadline
 
-    def is_confirmed() -> bool:
-        return not any(worker.has_unconfirmed_results() for worker in participants)
+    async def wait(self, cancelled: Callable[[], bool]) -> bool:
+        """Waits until the job can start, which it does alone if `alone` is then set.
 
-    try:
-        await until(lambda: cancelled() or is_idle(), within)
-        if cancelled() or _turns[0] is not turn:
-            yield "marked"
-        elif is_idle():
-            await until(lambda: cancelled() or is_confirmed(), CONFIRM_WITHIN)
-            yield "none"
-        else:
-            yield "ordinary"
-    finally:
-        if turn in _turns:  # a forked child has forgotten it
-            _turns.remove(turn)
+        It returns False if the job must go back: it is cancelled, or a job with a longer limit prolongs the pause.
+        """
+
+        def is_idle() -> bool:
+            return _turns[0] is self and not any(worker.is_busy() for worker in participants)
+
+        def is_confirmed() -> bool:
+            return not any(worker.has_unconfirmed_results() for worker in participants)
+
+        def must_go_back() -> bool:
+            return cancelled() or not all(turn.is_over() for turn in _turns)
+
+        await until(lambda: cancelled() or self.is_over() or is_idle())
+        await until(lambda: cancelled() or self.is_over() or is_confirmed(), CONFIRM_WITHIN)
+        if not self.is_over():
+            self.alone = not cancelled()
+            return self.alone
+        await until(lambda: must_go_back() or not any(turn.alone for turn in _turns))
+        return not must_go_back()
+
+    def end(self) -> None:
+        if self in _turns:  # a forked child has forgotten it
+            _turns.remove(self)
         for worker in participants:
             worker.resume()

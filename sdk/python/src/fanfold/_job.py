@@ -71,7 +71,7 @@ class Job(Generic[T]):
     headers: dict[str, str]
     """They can be passed on to a new job. Those of this single job, such as ce_id, are found only by name."""
     stopped: Stopped
-    """A threading.Event that is set when the handler must stop. Its result then no longer counts."""
+    """A threading.Event that is set when the handler must stop. Once the handler has seen that, a return is no ack."""
     shutdown: Event
     """A threading.Event that is set when the worker begins to shut down, while the handler may still finish.
 
@@ -187,4 +187,5 @@ def verdict_after_stop(stop: FanfoldError, raised: BaseException | None = None) 
         return verdict_of(stop, raised)
     if raised is not None and choice_of(raised) in ("Snooze", "Reject"):
         return verdict_of(raised, raised)
-    return Verdict("nack", str(stop), interrupted=True)
+    details = None if raised is None else job_error_of(raised, raised)
+    return Verdict("nack", str(stop), interrupted=True, error=details)

@@ -5,10 +5,11 @@ import json
 import math
 import random
 import threading
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Hashable
 from dataclasses import asdict
 from functools import partial
+from itertools import takewhile
 from typing import Literal, NamedTuple
 
 from ._background import spawn
@@ -39,6 +40,15 @@ MAX_OPEN_FAILURES = 8
 DETAILS_WITHIN = 10
 # Most handlers return within this time after a shutdown has begun, and need no extension that reports it.
 ANNOUNCE_AFTER = 0.2
+# A signal to a process group can make a handler fail this much sooner than the worker gets the signal.
+SIGNALS_APART = 0.25
+# How long a worker remembers a success whose ack was refused, and waits for a handler that has lost its lease.
+LATE_ACK_WITHIN = 600.0
+# The codes with which the broker stops a job. No ack counts after them.
+FINAL_STOPS = ("cancelled", "ran_too_long")
+
+# What an extension can report about a marked job. These are the names of its fields.
+Report = Literal["started", "alone", "not_alone"]
 
 
 class Verdict(NamedTuple):
@@ -100,18 +110,23 @@ class Lease:
         self.stopped_at = math.inf
         self.ran_too_long = False  # a handler that still has the job is then considered to hang
         self.batched = False  # its handler has other jobs too
-        # For a job that runs alone: how far the report of its start has come.
-        self.start: Literal["unreported", "reporting", "confirmed"] = "unreported"
-        self.alone = False  # it starts as the only job of the process, so the broker counts a crash against it
+        self.report: Report | None = None  # extensions repeat it until the broker has responded
+        self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
 
     @property
     def given_up(self) -> FanfoldError | None:
-        """Why the handler's result no longer counts.
+        """Why the handler's result no longer counts, unless `may_ack_late` is true.
 
         A lease may survive an outage. A handler that never learns of the doubt does all its work, so that counts.
         """
         return self._ended or (self.stop_reason if self.stopped.noticed else None)
+
+    @property
+    def may_ack_late(self) -> bool:
+        """Whether only the lease has ended, and the handler has not seen that, so that it does all its work."""
+        has_ended = self._ended is not None and self._ended.code == "lease_ended"
+        return has_ended and not self.ran_too_long and not self.stopped.noticed
 
     def stop(self, reason: FanfoldError, sure: bool = True) -> None:
         """Tells the handler to stop."""
@@ -141,6 +156,10 @@ class Leases:
         self._transport = transport
         self._path = path
         self._unsent: list[Lease] = []
+        # Failures that wait for a possible shutdown, each with the end of its wait and its verdict for a shutdown.
+        self._held_back: deque[tuple[float, Lease, Verdict]] = deque()
+        # The jobs that have succeeded without a confirmed ack, oldest first: the time, and the delivery count.
+        self._successes: dict[str, tuple[float, int]] = {}
         self._open_failures = asyncio.Semaphore(MAX_OPEN_FAILURES)
         self._requests = OpenRequests()
         self._closed = False
@@ -157,7 +176,44 @@ class Leases:
         if not lease.outcomes and (verdict.error or verdict.interrupted):
             verdict = verdict._replace(error=None, interrupted=None)
         lease.verdict = verdict
-        self._unsent.append(lease)
+        if verdict is ACK:
+            self._successes.pop(lease.name, None)
+            self._successes[lease.name] = (monotonic(), lease.taken["deliveries"])
+        self._enqueue(lease)
+
+    def fail_unless_shutdown(self, lease: Lease, failure: Verdict) -> None:
+        """Records an ordinary error. It is an interruption if a shutdown has begun, or begins within SIGNALS_APART."""
+        interruption = failure._replace(interrupted=True)
+        if lease.verdict or self.shutdown.is_set() or not lease.outcomes:
+            self.answer(lease, interruption)
+            return
+        lease.verdict = failure
+        self._held_back.append((monotonic() + SIGNALS_APART, lease, interruption))
+
+    def release_failures(self) -> None:
+        """Lets the failures leave that no shutdown has followed."""
+        now = monotonic()
+        while self._held_back and self._held_back[0][0] <= now:
+            self._enqueue(self._held_back.popleft()[1])
+
+    def _enqueue(self, lease: Lease) -> None:
+        if lease.lost and lease.verdict is not ACK:
+            self.held.discard(lease)
+        else:
+            self._unsent.append(lease)
+
+    def has_succeeded(self, lease: Lease) -> bool:
+        """Whether an earlier delivery of the job has succeeded in this worker, and its ack has not counted."""
+        if lease.name not in self._successes:
+            return False
+        at, deliveries = self._successes.pop(lease.name)
+        # A rewind resets the delivery count, and its jobs must run again.
+        return bool(lease.taken["deliveries"] > deliveries) and monotonic() - at < LATE_ACK_WITHIN
+
+    def _forget_old_successes(self) -> None:
+        oldest = monotonic() - LATE_ACK_WITHIN
+        for name in list(takewhile(lambda name: self._successes[name][0] < oldest, self._successes)):
+            del self._successes[name]
 
     def acks_for_take(self) -> list[Lease]:
         """Returns the acks that a take can carry, and sends all other answers."""
@@ -204,6 +260,10 @@ class Leases:
         if lease not in self.held:
             return
         self.held.remove(lease)
+        if error and error.code not in FINAL_STOPS:
+            self._forget_old_successes()
+        elif lease.verdict is ACK:
+            self._successes.pop(lease.name, None)
         # A job that has not started cannot run twice, and an abandon may already have returned it.
         if error and not lease.given_up and lease.verdict is not NOT_STARTED:
             doubt = ", but an earlier attempt may have counted" if repeated else ""
@@ -218,21 +278,24 @@ class Leases:
                 doubt = FanfoldError("lease_ended", "no node has extended it in time; another worker may have it")
                 lease.stop(doubt, sure=False)
         # A partition without a leader must not hold up the extensions of the others.
-        for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility, lease.start)):
+        for leases in _requests_of(due, lambda lease: (lease.taken["partition"], lease.visibility, lease.report)):
             spawn(self.extend(leases))
 
     def announce_shutdown(self) -> None:
         """Extends all jobs soon. Each extension now reports the shutdown, so that a kill does not count as a crash."""
         self.shutdown.set()
+        while self._held_back:
+            _, lease, interruption = self._held_back.popleft()
+            lease.verdict = interruption
+            self._enqueue(lease)
         soon = monotonic() + ANNOUNCE_AFTER
         for lease in self.held:
             if lease.outcomes and not lease.stop_reason:
                 lease.extend_at = min(lease.extend_at, soon)
 
-    def report_start(self, lease: Lease, alone: bool) -> None:
-        """Reports that a marked job is about to start. It is repeated until `lease.start` is confirmed."""
-        lease.start = "reporting"
-        lease.alone = alone
+    def report(self, lease: Lease, report: Report) -> None:
+        """Tells the broker how a marked job runs. `lease.report` is None again once the broker has responded."""
+        lease.report = report
         spawn(self.extend([lease]))
 
     async def extend(self, leases: list[Lease]) -> None:
@@ -243,20 +306,20 @@ class Leases:
             late_after = min(late_after, max(leases[0].interval * EXTEND_PATIENCE, MIN_EXTEND_PATIENCE))
         # With a fixed rhythm, a round-robin balancer could send every attempt to the same node.
         again_at = sent_at + late_after * random.uniform(1, 1.25)
-        started = all(lease.start == "reporting" for lease in leases) or None
+        report = leases[0].report if all(lease.report == leases[0].report for lease in leases) else None
         for lease in leases:
             lease.attempts += 1
             lease.extend_at = again_at
         visibility = duration("visibility", leases[0].visibility)
-        shutting_down = (self.shutdown.is_set() and not started and all(lease.outcomes for lease in leases)) or None
-        alone = (started and leases[0].alone) or None
+        shutting_down = (self.shutdown.is_set() and not report and all(lease.outcomes for lease in leases)) or None
         request = self._start(
             leases,
             "extend",
             late_after,
             visibility=visibility,
-            started=started,
-            alone=alone,
+            started=report in ("started", "alone") or None,
+            alone=report == "alone" or None,
+            not_alone=report == "not_alone" or None,
             shutting_down=shutting_down,
         )
         errors = self._errors(leases, "extend", await request.response())
@@ -264,17 +327,27 @@ class Leases:
             if not error:
                 lease.attempts = 0
                 lease.confirmed_at = max(lease.confirmed_at, sent_at)
-                if started:
-                    lease.start = "confirmed"
+                if lease.report == report:
+                    lease.report = None
                 # The success of an earlier extension must not delay the repetition of a report.
                 unannounced = self.shutdown.is_set() and lease.outcomes and not shutting_down
-                if lease.start != "reporting" and not unannounced:
+                if not lease.report and not unannounced:
                     lease.extend_at = lease.confirmed_at + lease.interval
             elif not error.temporary:
-                code = error.code if error.code in ("cancelled", "ran_too_long") else "lease_ended"
-                lease.extend_at = math.inf
-                lease.ran_too_long |= code == "ran_too_long"
-                lease.stop(FanfoldError(code, str(error), error))
+                self._extension_refused(lease, report, error)
+
+    def _extension_refused(self, lease: Lease, report: Report | None, error: FanfoldError) -> None:
+        if report == "not_alone" and error.code in ("invalid", "conflict"):
+            # Fanfold 0.6 does not know the field. The lease is unharmed, and the next extension is an ordinary one.
+            if lease.report:
+                log.warning("a crash still counts against job %s, because the broker refuses: %s", lease.name, error)
+            lease.report = None
+            return
+        code = error.code if error.code in FINAL_STOPS else "lease_ended"
+        lease.extend_at = math.inf
+        lease.lost |= error.code == "lease_ended"
+        lease.ran_too_long |= code == "ran_too_long"
+        lease.stop(FanfoldError(code, str(error), error))
 
     def close(self) -> None:
         self._closed = True

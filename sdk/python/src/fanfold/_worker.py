@@ -11,9 +11,9 @@ from . import _background
 from ._background import Mailbox, spawn, until
 from ._clock import monotonic, sleep
 from ._handlers import Call, Handlers
-from ._isolation import is_isolating, isolated, participants, request_turn
+from ._isolation import Turn, is_isolating, participants
 from ._job import verdict_after_stop, verdict_of
-from ._leases import NOT_STARTED, Lease, Leases, Verdict
+from ._leases import ACK, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases
 from ._log import log
 from ._middleware import is_async
 from ._options import Decode, Flag, Middleware
@@ -26,7 +26,6 @@ TICK = 0.05
 LAST_ATTEMPT_PAUSE = 1.0  # the longest pause in taking after a last attempt was given back
 START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start them in this time
 STOP_WITHIN = 1.0  # how long a shutdown, or a job that runs alone, waits for handlers that were told to stop
-SIGNALS_APART = 0.25  # how much sooner than the worker a handler may notice the cause of a shutdown
 SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
 STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time after they were told to stop
 
@@ -41,6 +40,24 @@ def _count(name: str, value: int, most: int) -> int:
 
 def _ignores_stop(lease: Lease) -> bool:
     return lease.given_up is not None and monotonic() - lease.stopped_at > STOP_WITHIN
+
+
+def _is_marked(call: Call) -> bool:
+    return bool(call.leases[0].taken.get("run_alone"))
+
+
+def _with_failing_status(error: BaseException) -> BaseException:
+    """A supervisor does not restart a process that ends with status 0, so a handler's exit must not have it.
+
+    After a signal the exit is kept, because the program's own signal handler may have raised it in an async handler.
+    """
+    if not isinstance(error, SystemExit) or signalled():
+        return error
+    if error.code is None or (isinstance(error.code, int) and error.code % 256 == 0):
+        failing = SystemExit(1)
+        failing.__cause__ = error
+        return failing
+    return error
 
 
 class Worker:
@@ -62,6 +79,7 @@ class Worker:
         middleware: Sequence[Middleware] | None = None,
     ) -> None:
         self.failure: BaseException | None = None  # what subscribe raises
+        self.marked_ended_at = -math.inf
         self._transport = transport
         self._topic = topic
         self._concurrency = _count("concurrency", concurrency, 100_000)
@@ -93,6 +111,9 @@ class Worker:
         self._stopping = True
         if at_once:
             self._grace = 0
+
+    def runs_marked_job(self) -> bool:
+        return any(_is_marked(call) for call in self._running)
 
     def is_busy(self) -> bool:
         return not all(_ignores_stop(lease) for call in self._running for lease in call.leases)
@@ -138,13 +159,13 @@ class Worker:
 
     def _takes_ended(self, takes: asyncio.Task[None]) -> None:
         if not takes.cancelled() and (error := takes.exception()):
-            self._fail(error)
+            self.fail(error)
 
-    def _fail(self, error: BaseException) -> None:
+    def fail(self, error: BaseException) -> None:
         """It logs the error too, because nobody may await the task of subscribe."""
         if not self.failure:
             log.error("the worker of %s ends: %s", self._topic, text_of(error))
-            self.failure = error
+            self.failure = _with_failing_status(error)
         self.stop()
 
     def _all_stopped(self) -> bool:
@@ -153,8 +174,10 @@ class Worker:
     def _fail_if_stuck(self) -> None:
         if len(self._running) < self._concurrency or not self._all_stopped():
             self._useful_at = monotonic()
-        elif monotonic() - self._useful_at > STUCK_AFTER:
-            self._fail(FanfoldError("stuck", "all handlers were told to stop, and still run; restart the process"))
+            return
+        may_succeed = any(lease.may_ack_late for call in self._running for lease in call.leases)
+        if monotonic() - self._useful_at > (LATE_ACK_WITHIN if may_succeed else STUCK_AFTER):
+            self.fail(FanfoldError("stuck", "all handlers were told to stop, and still run; restart the process"))
 
     def _must_stop(self) -> bool:
         asked = signalled() if self._stop is None else self._stop.is_set()
@@ -177,6 +200,7 @@ class Worker:
                     self._transport.warn_seldom(f"jobs of {self._topic} go back unstarted: does async code block?")
                     self._give_back(call.leases)
             self._fail_if_stuck()
+            self._leases.release_failures()
             self._leases.flush()
             self._leases.extend_due()
             await sleep(TICK)
@@ -231,7 +255,8 @@ class Worker:
                 self._give_back(batch)
             elif self._must_wait(batch):
                 self._waiting += 1
-                spawn(self._run_after_earlier_attempts(batch))
+                earlier = [other for lease in batch for other in self._earlier_attempts(lease)]
+                spawn(self._run_after_earlier_attempts(batch, earlier))
             else:
                 self._launch(Call(batch))
 
@@ -244,14 +269,21 @@ class Worker:
             earlier = self._earlier_attempts(lease)
             hanging = 0
             for other in earlier:
+                other.lost = True
                 other.stop(FanfoldError("lease_ended", "the broker has delivered it again"))
                 hanging += other.ran_too_long
             # Any job of a batch may be the one that hangs, so each is retried alone before it is blamed.
             hangs_alone = any(other.ran_too_long and not other.batched for other in earlier)
-            if hangs_alone and 2 * hanging >= self._concurrency:
+            if self._leases.has_succeeded(lease):
+                self._ack_redelivery(lease)
+            elif hangs_alone and 2 * hanging >= self._concurrency:
                 self._fail_hanging_job(lease, hanging)
+            elif lease.taken.get("run_alone") and self._must_wait([lease]):
+                # The job was marked because this process was blocked. It has not crashed, so it needs no pause.
+                self._leases.report(lease, "started")
+                singles.append([lease])
             elif lease.taken.get("run_alone"):
-                spawn(self._run_alone(lease, request_turn()))
+                spawn(self._run_marked(lease, Turn(lease.taken["isolation_wait_ms"] / 1000)))
             elif not lease.taken.get("last_attempt"):
                 if hanging:
                     singles.append([lease])
@@ -269,6 +301,11 @@ class Worker:
                 self._last_attempt = lease
                 singles.append([lease])
         return singles + chunks(fresh, self._batch_size) + chunks(repeated, self._batch_size)
+
+    def _ack_redelivery(self, lease: Lease) -> None:
+        """The broker refuses a late ack while the job is held again, even if this same worker holds it."""
+        log.warning("job %s has already succeeded in this worker, so its redelivery is acknowledged", lease.name)
+        self._leases.answer(lease, ACK)
 
     def _fail_hanging_job(self, lease: Lease, hanging: int) -> None:
         """One job must not take all handlers away from the others."""
@@ -288,13 +325,18 @@ class Worker:
         """A handler that has only lost its lease is probably still working, so its job must not start again."""
         return any(not other.ran_too_long for lease in leases for other in self._earlier_attempts(lease))
 
-    async def _run_after_earlier_attempts(self, leases: list[Lease]) -> None:
+    async def _run_after_earlier_attempts(self, leases: list[Lease], earlier: list[Lease]) -> None:
         def cancelled() -> bool:
             return self._must_stop() or is_isolating() or any(lease.stop_reason for lease in leases)
 
         await until(lambda: cancelled() or not self._must_wait(leases))
         self._waiting -= 1
-        if not cancelled():
+        succeeded = {other.name for other in earlier if other.verdict is ACK}
+        for lease in leases:
+            if lease.name in succeeded and not lease.stop_reason:
+                self._ack_redelivery(lease)
+        leases = [lease for lease in leases if not lease.verdict]
+        if leases and not cancelled():
             self._launch(Call(leases))
             return
         for lease in leases:
@@ -307,25 +349,44 @@ class Worker:
         self._give_back(leases)
         self._freed.set()
 
-    async def _run_alone(self, lease: Lease, turn: object) -> None:
+    async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:
             all_handlers_hang = len(self._running) >= self._concurrency and not self.is_busy()
             return self._must_stop() or lease.stop_reason is not None or all_handlers_hang
 
-        log.warning("job %s may have crashed its earlier workers, so this process pauses to run it alone", lease.name)
-        async with isolated(turn, lease.taken["isolation_wait_ms"] / 1000, cancelled) as company:
-            if cancelled() or company == "marked" or len(self._running) + self._waiting >= self._concurrency:
+        if not turn.is_over():
+            message = "job %s may have crashed its earlier workers, so this process pauses to run it alone"
+            log.warning(message, lease.name)
+        try:
+            if not await turn.wait(cancelled) or len(self._running) + self._waiting >= self._concurrency:
                 self._give_back([lease])
-                return
-            self._leases.report_start(lease, alone=company == "none")
-            await until(lambda: cancelled() or lease.start == "confirmed")
-            if cancelled():
-                self._give_back([lease])
-                return
-            call = Call([lease])
-            self._launch(call)
-            if lease.alone:
-                await until(lambda: call not in self._running or _ignores_stop(lease))
+            elif turn.alone:
+                await self._run_alone(lease, turn, cancelled)
+            else:
+                log.warning("the pause for job %s has reached its limit; it starts beside other jobs", lease.name)
+                self._leases.report(lease, "started")
+                self._launch(Call([lease]))
+        finally:
+            turn.end()
+
+    async def _run_alone(self, lease: Lease, turn: Turn, cancelled: Callable[[], bool]) -> None:
+        """Returns when other jobs may start."""
+        self._leases.report(lease, "alone")
+        await until(lambda: cancelled() or not lease.report)
+        if cancelled():
+            self._give_back([lease])
+            return
+        call = Call([lease])
+        self._launch(call)
+
+        def has_ended() -> bool:
+            return call not in self._running or _ignores_stop(lease)
+
+        await until(lambda: has_ended() or turn.is_over())
+        if not has_ended():
+            log.warning("the pause for job %s has reached its limit; it continues beside other jobs", lease.name)
+            self._leases.report(lease, "not_alone")
+            await until(lambda: has_ended() or not lease.report)
 
     def _launch(self, call: Call) -> None:
         self._running.add(call)
@@ -339,24 +400,27 @@ class Worker:
             self._ended(call)
 
     def _ended(self, call: Call) -> None:
+        # A job that itself ends the worker has failed, or it would end one worker after another without a limit.
+        causes_shutdown = call.fatal is not None and not self._must_stop()
         if call.fatal:
-            self._fail(call.fatal)
+            self.fail(call.fatal)
+        if isinstance(call.fatal, SystemExit):
+            # Only the main thread can end the process, and it would wait for the subscriptions of other threads.
+            for worker in participants:
+                worker.fail(call.fatal)
+        if _is_marked(call):
+            self.marked_ended_at = monotonic()
         for lease in call.leases:
             attempts = self._runs[lease.name]
             attempts.remove(lease)
             if not attempts:
                 del self._runs[lease.name]
             verdict = call.verdicts.get(lease, NOT_STARTED)
-            if lease in call.cut_short:
-                spawn(self._fail_unless_shutdown(lease, verdict))
+            if lease in call.ordinary_errors and not causes_shutdown:
+                self._leases.fail_unless_shutdown(lease, verdict)
             else:
                 self._leases.answer(lease, verdict)
         self._running.discard(call)
         self._freed.set()
         if self._takes.polling:
             asyncio.get_running_loop().call_soon(self._leases.flush)
-
-    async def _fail_unless_shutdown(self, lease: Lease, failure: Verdict) -> None:
-        """Interrupts a job whose handler was cancelled or lost a child process, if a shutdown is the cause."""
-        await until(self._must_stop, SIGNALS_APART)
-        self._leases.answer(lease, failure._replace(interrupted=True) if self._stopping else failure)

@@ -5,28 +5,48 @@ const ECHO_MS = 1000;
 const workers = new Set<(cause: string) => void>();
 let received: NodeJS.Signals | undefined;
 let echoing = false;
+/** How many listeners the first signal had. */
+let listeners = 0;
+/** The signal with which the program wants to end, once the workers have ended. */
+let deferred: NodeJS.Signals | undefined;
+
+/** This listener comes first, so that it also counts those that `process.once` removes. */
+function listen(): void {
+  for (const name of SIGNALS) process.prependListener(name, onSignal);
+}
 
 function unlisten(): void {
   for (const name of SIGNALS) process.off(name, onSignal);
 }
 
+function raise(name: NodeJS.Signals): void {
+  unlisten();
+  process.kill(process.pid, name);
+}
+
 /** The listener stays during a shutdown: packages such as signal-exit end the process if theirs is the only one. */
-function unlistenIfIdle(): void {
-  if (workers.size === 0 && !echoing) unlisten();
+function finishIfIdle(): void {
+  if (workers.size > 0 || echoing) return;
+  unlisten();
+  // The code after subscribe gets a moment, and a process that has nothing left to do ends by itself.
+  if (deferred) setTimeout(raise, ECHO_MS, deferred).unref();
+  deferred = undefined;
 }
 
 function onSignal(name: NodeJS.Signals): void {
-  if (echoing) return;
-  if (received) {
-    unlisten();
-    process.kill(process.pid, name);
+  // To end the process after its own cleanup, a framework such as NestJS removes its listener and raises the signal again.
+  if (name === received && !deferred && process.listenerCount(name) < listeners) {
+    deferred = name;
     return;
   }
+  if (echoing) return;
+  if (received) return raise(name);
+  listeners = process.listenerCount(name);
   received = name;
   echoing = true;
   const endEcho = () => {
     echoing = false;
-    unlistenIfIdle();
+    finishIfIdle();
   };
   setTimeout(() => setImmediate(endEcho), ECHO_MS).unref(); // an echo that waits behind blocking code is read first
   for (const stop of workers) stop(name);
@@ -41,10 +61,10 @@ export function onShutdown(signal: AbortSignal | undefined, stop: (cause: string
     return () => signal.removeEventListener("abort", abort);
   }
   if (received) stop(`an earlier ${received}`);
-  else if (workers.size === 0) for (const name of SIGNALS) process.on(name, onSignal);
+  else if (workers.size === 0) listen();
   workers.add(stop);
   return () => {
     workers.delete(stop);
-    unlistenIfIdle();
+    finishIfIdle();
   };
 }

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { Fanfold, publishTx } from "../dist/index.js";
-import { fake, jobs, limit, never, ok, problem, receiptsOf, soon, taking } from "./fake.js";
+import { broker, fake, job as delivery, jobs, limit, never, ok, problem, receiptsOf, soon, taken, taking } from "./fake.js";
 
 test("a publish that is surely not stored goes to the next node", limit, async (t) => {
   const { queue, calls } = await fake(t, () => problem(503, "unavailable", { not_stored: true }), () => ok);
@@ -166,6 +166,31 @@ test("a signal that comes twice lets the job finish, and stops a later worker to
   assert.deepEqual(await once(child, "exit"), [0, null]);
   assert.deepEqual(receiptsOf(calls, "ack"), ["a"]);
 });
+
+for (const [state, cleanupMs, jobMs] of [["idle", 0, 0], ["busy", 0, 1500], ["busy, and has a slow cleanup,", 1200, 2500]]) {
+  test(`a process that is ${state} ends when a framework raises the signal again`, limit, async (t) => {
+    const { urls, acked, of } = await broker(t, jobMs > 0 ? [taken(delivery("a"))] : []);
+    // The listener does what enableShutdownHooks of NestJS does.
+    const program = `
+      const sleep = require("node:timers/promises").setTimeout;
+      setInterval(() => {}, 1000);
+      process.on("SIGTERM", async function cleanup() {
+        await sleep(${cleanupMs});
+        process.removeListener("SIGTERM", cleanup);
+        process.kill(process.pid, "SIGTERM");
+      });
+      new (require("./dist/cjs/index.js").Fanfold)({ urls: ${JSON.stringify(urls)} }).subscribe("q", () => {
+        process.kill(process.pid, "SIGTERM");
+        return sleep(${jobMs});
+      });`;
+    const child = spawn(process.execPath, ["-e", program], { cwd: new URL("..", import.meta.url), stdio: "ignore" });
+    t.after(() => child.kill("SIGKILL"));
+    const exit = once(child, "exit");
+    await soon(() => of("take").length > 0);
+    if (jobMs === 0) child.kill("SIGTERM");
+    assert.deepEqual([await exit, acked()], [[null, "SIGTERM"], jobMs > 0 ? ["a"] : []]);
+  });
+}
 
 for (const [reads, action] of [[false, "ack"], [true, "nack"]]) {
   test(`after a long outage a return is sent as ${action}, if reading the signal is ${reads}`, limit, async (t) => {

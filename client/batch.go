@@ -100,11 +100,10 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		if returned {
 			return
 		}
-		cause := recover()
-		err := panicError(cause)
-		c.log.Error("a handler has panicked; every message of its batch has failed", "cause", cause, "stack", string(debug.Stack()), "messages", len(batch), "first", batch[0])
+		err := panicError(recover())
+		c.log.Error("a handler has panicked; every message of its batch has failed", "cause", err.details.Message, "stack", string(debug.Stack()), "messages", len(batch), "first", batch[0])
 		for _, m := range batch {
-			m.decide(o.verdictAfter(ctx, m, err))
+			c.conclude(ctx, m, err, o)
 		}
 		end(err)
 	}()
@@ -118,6 +117,7 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		err, ok := failed[m]
 		if ok {
 			known++
+			err = usableError(err)
 			errs = append(errs, err)
 			if err == nil {
 				err = errors.New("it was reported as failed")

@@ -12,11 +12,48 @@ import (
 // Fail ends the attempt with an error, for programs that use a [Receiver]. Unlike [Message.Release], it records the
 // error's type and stack trace in the job's [History]. An error of [Reject], [RetryAfter] or [Snooze] means the same
 // as in a [Handler]. After any other error the message is retried after the queue's backoff.
-func (m *Message) Fail(err error) { m.decide(verdictOf(err)) }
+func (m *Message) Fail(err error) { m.decide(verdictOf(usableError(err))) }
+
+// usableError returns an error of the program, or a substitute if one of its methods panics. That is common for a nil
+// pointer which was returned as an error. The library, loggers and tracers call those methods outside the handler, where
+// a panic would end the process.
+func usableError(err error) (usable error) {
+	if err == nil {
+		return nil
+	}
+	defer func() {
+		if cause := recover(); cause != nil {
+			usable = &brokenError{typeName: fmt.Sprintf("%T", err), text: describeBroken(err, cause)}
+		}
+	}()
+	_ = err.Error()
+	verdictOf(err)
+	errorType(err)
+	return err
+}
+
+// brokenError stands for an error whose methods panic.
+type brokenError struct{ typeName, text string }
+
+func (e *brokenError) Error() string { return e.text }
+
+func (e *brokenError) ErrorType() string { return e.typeName }
+
+func describeBroken(err error, cause any) string {
+	if isNilPointer(err) {
+		return fmt.Sprintf("the error is a nil %T, which is not equal to nil; return a plain nil for success", err)
+	}
+	return fmt.Sprintf("%s (a method of this error has panicked: %s)", textOf(err), textOf(cause))
+}
+
+func isNilPointer(err error) bool {
+	v := reflect.ValueOf(err)
+	return v.Kind() == reflect.Pointer && v.IsNil()
+}
 
 // verdictOf returns what an error says about its message.
 func verdictOf(err error) verdict {
-	v := verdict{kind: release, reason: fmt.Sprint(err)} // Error panics if err holds a nil pointer
+	v := verdict{kind: release, reason: fmt.Sprint(err)}
 	var later postponed
 	var put snoozing
 	switch {
@@ -38,10 +75,7 @@ func describeError(err error, text string) *queuewire.JobError {
 		return &p.details
 	}
 	details := queuewire.JobError{Message: text}
-	for ; err != nil; err = errors.Unwrap(err) {
-		if v := reflect.ValueOf(err); v.Kind() == reflect.Pointer && v.IsNil() {
-			break
-		}
+	for ; err != nil && !isNilPointer(err); err = errors.Unwrap(err) {
 		if details.Type == "" {
 			details.Type = typeOf(err)
 		}

@@ -64,8 +64,13 @@ func (cfg *Config) passwordSource() (func(context.Context) (string, error), erro
 	case file != "":
 		_, err := readPassword(file) // a wrong path is reported at once
 		return func(context.Context) (string, error) { return readPassword(file) }, err
+	case function != nil:
+		return func(ctx context.Context) (string, error) {
+			password, err := function(ctx)
+			return password, usableError(err)
+		}, nil
 	}
-	return function, nil
+	return nil, nil
 }
 
 func readPassword(file string) (string, error) {

@@ -26,6 +26,7 @@ import (
 type member struct {
 	abandoned atomic.Int32 // stopped messages whose handlers have not returned, although their locks have ended
 	stuck     atomic.Bool  // all handlers hang, so the member fetches nothing
+	failing   atomic.Int32 // failed messages whose verdicts wait for a possible shutdown
 
 	queue, group, id string
 	mustExist        bool // see Options.RequireQueue

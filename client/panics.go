@@ -27,7 +27,7 @@ func (p *panicked) Unwrap() error { return errPanic }
 
 // panicError describes a panic. The deferred function that has recovered the value calls it. A nil value stands for
 // runtime.Goexit.
-func panicError(value any) error {
+func panicError(value any) *panicked {
 	if value == nil {
 		value = "it has ended its goroutine"
 	}
@@ -36,11 +36,22 @@ func panicError(value any) error {
 	for _, f := range frames {
 		fmt.Fprintf(&stack, "%s\n\t%s:%d\n", f.Function, f.File, f.Line)
 	}
-	details := queuewire.JobError{Type: "panic", Message: fmt.Sprint(value), Stack: trimStack(stack.String())}
+	details := queuewire.JobError{Type: "panic", Message: textOf(value), Stack: trimStack(stack.String())}
 	if _, isError := value.(error); isError {
 		details.Type = fmt.Sprintf("panic(%T)", value)
 	}
 	return &panicked{place: panicPlace(frames), details: details}
+}
+
+// textOf formats a value. Package fmt recovers if a method of the value panics, but not if it cannot format that panic's
+// value either.
+func textOf(value any) (text string) {
+	defer func() {
+		if recover() != nil {
+			text = fmt.Sprintf("a %T that cannot be formatted", value)
+		}
+	}()
+	return fmt.Sprint(value)
 }
 
 // panicFrames returns the frames below the runtime's frames of a panic, the innermost first.

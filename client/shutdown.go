@@ -2,11 +2,10 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os/exec"
-	"syscall"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // ErrShutdown is the [context.Cause] of a handler that still runs when [Options.Grace] is over. If the handler then
@@ -30,37 +29,68 @@ func ShuttingDown(ctx context.Context) <-chan struct{} {
 	return ctx.Done()
 }
 
-// signalsApart is how much sooner than the worker a child process may react to a signal that both have got.
+// signalsApart is how much sooner than the worker a handler may notice a shutdown. Many supervisors signal all processes
+// of a service at once, so a child process or a sidecar can be gone before the worker has handled its own signal.
 const signalsApart = 250 * time.Millisecond
 
-// endedByShutdown reports whether a shutdown has caused the error of a handler. ctx is the handler's context.
-func endedByShutdown(ctx context.Context, err error) bool {
-	if errors.Is(context.Cause(ctx), ErrShutdown) {
-		return true
+// failUnlessShutdown ends the attempt of a handler that has failed. The message is interrupted if shutdown is closed
+// within signalsApart, and otherwise gets the verdict failure. Any error can be the result of a shutdown, so the kind of
+// the error plays no part. done gets the verdict, and whether it applies: the message may have another one, or be lost.
+//
+// The wait is in the background, and frees the handler for the next message. The message stays in the state working,
+// in which its lock is extended.
+func (m *incoming) failUnlessShutdown(failure verdict, shutdown <-chan struct{}, done func(v verdict, applies bool)) {
+	decide := func() {
+		v := failure
+		if isClosed(shutdown) {
+			v = failure.asInterruption()
+		}
+		done(v, m.decide(v))
 	}
-	if !errors.Is(err, context.Canceled) && !isStoppedChild(err) {
-		return false
+	d, ofQueue := m.source.(*delivery) // a consumer group counts no attempts, so there is nothing to wait for
+	if !ofQueue || isClosed(shutdown) || m.state.Load() != working {
+		decide()
+		return
 	}
+	member := d.part.member
+	member.failing.Add(1)
+	member.finished(1)
+	member.pool.wg.Go(func() {
+		defer member.failing.Add(-1)
+		select {
+		case <-shutdown:
+		case <-time.After(signalsApart):
+		}
+		member.done.Add(-1) // the end of the attempt frees the slot again
+		decide()
+	})
+}
+
+// commandFailure lets `fanfold queue work` use failUnlessShutdown, and is not part of this package's API. A plain error
+// would not do, because that command also ends the context of Subscribe for other reasons than a shutdown, such as
+// --count. It may also reject failed jobs, and must know the result for its summary.
+type commandFailure interface {
+	// FailUnlessShutdown returns the channel of the real shutdown, a function to call once with the result, and the
+	// error to apply as Message.Fail does.
+	FailUnlessShutdown() (shutdown <-chan struct{}, decided func(interrupted bool), failure error)
+}
+
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-ShuttingDown(ctx):
+	case <-c:
 		return true
-	case <-time.After(signalsApart):
+	default:
 		return false
 	}
 }
 
-// isStoppedChild reports whether SIGTERM or SIGINT has ended a child process. Many supervisors signal all processes
-// of a service at once. A shell reports such a signal as an exit status of 128 plus its number.
-func isStoppedChild(err error) bool {
-	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok || exit == nil || exit.ProcessState == nil {
-		return false
+// asInterruption turns a failure into an interruption that keeps the error for the job's history.
+func (v verdict) asInterruption() verdict {
+	details := v.failure
+	if details == nil {
+		details = &queuewire.JobError{Message: v.reason}
 	}
-	signal := syscall.Signal(exit.ExitCode() - 128)
-	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		signal = status.Signal()
-	}
-	return signal == syscall.SIGTERM || signal == syscall.SIGINT
+	return verdict{kind: release, delay: interrupted, reason: interruptedText + ": " + v.reason, failure: details}
 }
 
 // handlerContext returns the parent of all handlers' contexts. It has the values of active, but outlives it.

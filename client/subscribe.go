@@ -21,6 +21,10 @@ import (
 // then its [context.Cause] is [ErrLost], and another worker may have the message. It also ends with
 // [ErrCancelled] or [ErrRanTooLong]. At the end of the grace period its cause is [ErrShutdown], and
 // [ShuttingDown] reports when that period begins.
+//
+// An error or a panic during a shutdown, or up to 250 ms before one, interrupts the message (see [Message.Interrupt]).
+// That also holds if the handler itself cancels the context of Subscribe. [Reject], [RetryAfter] and [Snooze] keep their
+// effect, and so does [Message.Fail].
 type Handler func(ctx context.Context, m *Message) error
 
 // Middleware wraps a handler, for error reporting, tracing or cleanup after each message. What the
@@ -112,7 +116,7 @@ func Reject(err error) error {
 	if err == nil {
 		return nil
 	}
-	return rejection{err}
+	return rejection{usableError(err)}
 }
 
 // postponed is an error that says when the message comes again.
@@ -129,7 +133,7 @@ func RetryAfter(d time.Duration, err error) error {
 	if err == nil {
 		return nil
 	}
-	return postponed{err, max(d, time.Millisecond)}
+	return postponed{usableError(err), max(d, time.Millisecond)}
 }
 
 // Subscribe calls handler for each message of a queue, until ctx ends. Then it takes no more
@@ -231,13 +235,12 @@ func (c *Client) handle(ctx context.Context, m *Message, handler Handler, o *Opt
 			return
 		}
 		// The handler has panicked, or has ended its goroutine.
-		cause := recover()
-		err := panicError(cause)
-		c.log.Error("a handler has panicked", "cause", cause, "stack", string(debug.Stack()), "message", m)
-		m.decide(o.verdictAfter(ctx, m, err))
+		err := panicError(recover())
+		c.log.Error("a handler has panicked", "cause", err.details.Message, "stack", string(debug.Stack()), "message", m)
+		c.conclude(ctx, m, err, o)
 		end(err)
 	}()
-	err := handler(ctx, m)
+	err := usableError(handler(ctx, m))
 	returned = true
 	end(err)
 	c.conclude(ctx, m, err, o)
@@ -253,30 +256,48 @@ func (c *Client) conclude(ctx context.Context, m *Message, err error, o *Options
 		m.decide(verdict{kind: accept})
 		return
 	}
-	v := o.verdictAfter(ctx, m, cmp.Or(err, stopped))
+	if f, ok := err.(commandFailure); ok {
+		shutdown, decided, failure := f.FailUnlessShutdown()
+		m.in.failUnlessShutdown(verdictOf(failure), shutdown, func(v verdict, _ bool) { decided(v.delay == interrupted) })
+		return
+	}
+	v := verdictOf(cmp.Or(err, stopped))
 	switch {
-	case !m.decide(v):
 	case v.kind == reject:
-		c.log.Error("a message is rejected", "cause", err, "message", m)
-	case v.delay == interrupted:
-		c.log.Info("the shutdown has interrupted a handler; its message will be redelivered", "cause", err, "message", m)
-	case stopped == nil && !isVerdict(err):
-		c.log.Warn("a handler has failed", "cause", err, "message", m)
+	case stopped != nil: // the broker decides, and only waits for an acknowledgement
+		v = verdict{kind: release, delay: o.Backoff(m.Attempt()), failure: v.failure}
+	case v.kind == snooze:
+	case errors.Is(context.Cause(ctx), ErrShutdown):
+		v = v.asInterruption()
+	case v.delay > 0: // RetryAfter
+	case errors.Is(ctx.Err(), context.DeadlineExceeded): // the cause is known to be Options.Timeout
+		v.delay = o.Backoff(m.Attempt())
+	default:
+		shutdown := ShuttingDown(ctx)
+		if !isClosed(shutdown) { // the usual backoff may ask a broker
+			v.delay = o.Backoff(m.Attempt())
+		}
+		m.in.failUnlessShutdown(v, shutdown, func(v verdict, applies bool) {
+			if applies {
+				c.logFailure(m, v, err)
+			}
+		})
+		return
+	}
+	if m.decide(v) {
+		c.logFailure(m, v, err)
 	}
 }
 
-// verdictAfter returns what becomes of a message whose handler has ended with an error.
-func (o *Options) verdictAfter(ctx context.Context, m *Message, err error) verdict {
-	v := verdictOf(err)
+// logFailure reports the verdict that a handler's error has led to, unless it is a retry that the handler has asked for.
+func (c *Client) logFailure(m *Message, v verdict, err error) {
+	_, logged := err.(*panicked)
 	switch {
 	case v.kind == reject:
-	case m.in.stopped() != nil: // the broker decides, and only waits for an acknowledgement
-		return verdict{kind: release, delay: o.Backoff(m.Attempt()), failure: v.failure}
-	case v.kind == snooze:
-	case endedByShutdown(ctx, err):
-		return verdict{kind: release, delay: interrupted, reason: interruptedText}
-	case v.delay == 0:
-		v.delay = o.Backoff(m.Attempt())
+		c.log.Error("a message is rejected", "cause", err, "message", m)
+	case v.delay == interrupted:
+		c.log.Warn("a handler has failed during the shutdown; its message will be redelivered, and the attempt does not count", "cause", err, "message", m)
+	case !logged && m.in.stopped() == nil && !isVerdict(err):
+		c.log.Warn("a handler has failed", "cause", err, "message", m)
 	}
-	return v
 }

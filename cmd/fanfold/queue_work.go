@@ -72,8 +72,8 @@ On SIGTERM or Ctrl-C, the worker releases the jobs that it has not started,
 waits for running jobs, and exits. It creates the file at JOB_SHUTDOWN_FILE, so
 that a long command can save its progress and snooze. A second signal terminates
 the running commands. Their jobs are retried immediately without counting an
-attempt, as is a job whose command dies of SIGTERM or SIGINT during the
-shutdown.`,
+attempt. So is a job whose command fails during the shutdown, or up to 250ms
+before it, unless the command has written a delay or a snooze.`,
 		Example: `  fanfold queue work emails --exec './send.sh "$JOB_HEADER_TO"'
   fanfold queue work thumbnails --exec 'convert - -resize 200 "out/$JOB_KEY.png"' --concurrency 4
   fanfold queue work reports --exec ./report --time-limit 10m --on-failure reject

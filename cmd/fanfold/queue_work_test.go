@@ -172,10 +172,10 @@ func TestQueueWorkShutdowns(t *testing.T) {
 	succeed(t, "", "queue", "create", "q", "--max-deliveries", "1")
 	succeed(t, "long\n", "produce", "q")
 	// start runs a script that prints "PID JOB_ATTEMPT" once it is ready for signals.
-	start := func(setup, rest string) (worker *proctest.Process, command int) {
+	start := func(setup, rest string, flags ...string) (worker *proctest.Process, command int) {
 		t.Helper()
 		script := setup + `; echo "$$ $JOB_ATTEMPT"; ` + rest
-		worker = startProgram(t, proctest.Options{Args: []string{"queue", "work", "q", "--brokers", s.address, "--exec", script}, Limit: processLimit()})
+		worker = startProgram(t, proctest.Options{Args: append([]string{"queue", "work", "q", "--brokers", s.address, "--exec", script}, flags...), Limit: processLimit()})
 		awaitQueue(t, "the command runs", func(admin.QueueState) bool { return strings.HasSuffix(worker.Stdout(), "\n") }, "q")
 		attempt := 0
 		if _, err := fmt.Sscan(worker.Stdout(), &command, &attempt); err != nil || attempt != 1 {
@@ -200,7 +200,13 @@ func TestQueueWorkShutdowns(t *testing.T) {
 	drain(worker)
 	terminate(-command)
 	awaitEnd(t, worker)
-	want(t, worker.Stderr(), "ended by the signal that stops the worker; interrupted", "1 interrupted")
+	want(t, worker.Stderr(), "signal: terminated during the shutdown; interrupted", "1 interrupted")
+
+	// Any failing exit status is an interruption then, even in a worker that rejects failed jobs and has its last job.
+	worker, _ = start(":", `until test -e "$JOB_SHUTDOWN_FILE"; do sleep 0.05; done; echo 'no pool' > "$JOB_REASON_FILE"; exit 3`, "-n", "1", "--on-failure", "reject")
+	terminate(worker.PID())
+	awaitEnd(t, worker)
+	want(t, worker.Stderr(), "exit status 3 during the shutdown: no pool; interrupted", "1 interrupted")
 
 	worker, _ = start(`trap 'echo 1ms > "$JOB_SNOOZE_FILE"; exit 1' TERM`, "while :; do sleep 0.05; done")
 	drain(worker)
@@ -213,7 +219,7 @@ func TestQueueWorkShutdowns(t *testing.T) {
 	awaitEnd(t, worker)
 	want(t, worker.Stderr(), "1 snoozed")
 
-	// Without a shutdown, a signal is a failure.
+	// Without a shutdown, a signal is a failure. That the worker ends after this job makes no difference.
 	r := fanfold(t, "", "queue", "work", "q", "-n", "1", "--prefix", "--exec", `seq 2000 >&2; echo 'no disk' > "$JOB_REASON_FILE"; kill $$`)
 	want(t, r.stderr, "q:0:0 | 2000\n", "1 nacked")
 	jobs, err := client.New(client.Config{Brokers: []string{s.address}})
@@ -229,7 +235,10 @@ func TestQueueWorkShutdowns(t *testing.T) {
 	for _, a := range job.History.Attempts {
 		outcomes = append(outcomes, a.Outcome)
 	}
-	want(t, strings.Join(outcomes, " "), "interrupted snoozed snoozed failed")
+	want(t, strings.Join(outcomes, " "), "interrupted interrupted snoozed snoozed failed")
+	if e := job.History.Attempts[1].Error; e.Type != "exit status 3" || e.Message != "no pool" {
+		t.Errorf("the error of the interruption is %+v", e)
+	}
 	last := job.History.Attempts[len(outcomes)-1].Error
 	if last.Type != "signal: terminated" || last.Message != "no disk" || !strings.HasSuffix(last.Stack, "1999\n2000") {
 		t.Errorf("the last error is %+v", last)

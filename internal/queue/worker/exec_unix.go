@@ -23,20 +23,6 @@ func shellCommand(ctx context.Context, command string) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// endedByStopSignal reports whether a command has died of SIGTERM or SIGINT. A shell reports that of its child
-// as the exit status 128 plus the signal's number.
-func endedByStopSignal(err error) bool {
-	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok {
-		return false
-	}
-	signal := syscall.Signal(exit.ExitCode() - 128)
-	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		signal = status.Signal()
-	}
-	return signal == syscall.SIGTERM || signal == syscall.SIGINT
-}
-
 // killGroup ends what is left of a process group.
 func killGroup(pid int) { _ = syscall.Kill(-pid, syscall.SIGKILL) }
 

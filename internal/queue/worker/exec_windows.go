@@ -27,12 +27,6 @@ func shellCommand(ctx context.Context, command string) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// endedByStopSignal reports whether a command was ended by Ctrl-C or Ctrl-Break, or because its console has closed.
-func endedByStopSignal(err error) bool {
-	code, _ := exitCode(err)
-	return windows.NTStatus(code) == windows.STATUS_CONTROL_C_EXIT
-}
-
 // killGroup does nothing: what a command has started ends by itself.
 func killGroup(int) {}
 

@@ -47,10 +47,23 @@ func (e commandError) ErrorType() string {
 // ErrorStack returns the end of the standard error, which the client library reports as the stack trace.
 func (e commandError) ErrorStack() string { return e.outcome.stderr }
 
+// commandFailure is a failure that a shutdown may have caused. It implements the interface of the same name in package
+// client, which holds the job's verdict back for a moment without occupying a handler.
+type commandFailure struct {
+	error
+	shutdown <-chan struct{}
+	decided  func(interrupted bool)
+}
+
+// FailUnlessShutdown is called by the client library.
+func (f commandFailure) FailUnlessShutdown() (shutdown <-chan struct{}, decided func(interrupted bool), failure error) {
+	return f.shutdown, f.decided, f.error
+}
+
 // outcomeOf turns the end of a command into the outcome of its job. Only a failure of the job itself
 // can reject it: a job is nacked if its command could not be run.
-// shutdown says what has ended the command because the worker shuts down, or is empty.
-func (cfg *Config) outcomeOf(err error, timedOut bool, shutdown string) outcome {
+// killed says that the second signal has ended the command.
+func (cfg *Config) outcomeOf(err error, timedOut, killed bool) outcome {
 	failure := jobNacked
 	if cfg.RejectOnFailure {
 		failure = jobRejected
@@ -61,8 +74,8 @@ func (cfg *Config) outcomeOf(err error, timedOut bool, shutdown string) outcome 
 		return outcome{action: jobDone}
 	case timedOut:
 		return outcome{action: failure, why: "ran for longer than --time-limit"}
-	case shutdown != "":
-		return outcome{action: jobInterrupted, why: "ended by " + shutdown}
+	case killed:
+		return outcome{action: jobInterrupted, why: "ended by the second signal"}
 	case !ran, code == exitNotFound, code == exitNotAllowed, code == exitTryLater:
 		return outcome{action: jobNacked, why: err.Error()}
 	}
@@ -72,10 +85,14 @@ func (cfg *Config) outcomeOf(err error, timedOut bool, shutdown string) outcome 
 // add applies what the command has written into its files. A job with a delay is nacked, not
 // rejected. So is a job whose files cannot be read, because they may hold a delay.
 func (v *outcome) add(report jobReport) {
-	if v.action == jobDone || v.action == jobInterrupted {
+	if v.action == jobDone {
 		return
 	}
-	v.delay, v.reason = report.delay, report.reason
+	v.reason = report.reason
+	if v.action == jobInterrupted {
+		return
+	}
+	v.delay = report.delay
 	if report.err != nil {
 		v.why += "; " + report.err.Error()
 	}
@@ -103,6 +120,26 @@ func (v *outcome) stop(cause error) {
 	case errors.Is(cause, client.ErrRanTooLong):
 		*v = outcome{action: jobNacked, why: "ran for longer than the queue's --max-running-time"}
 	}
+}
+
+// interrupt notes that a shutdown has turned the failure of a command into an interruption.
+func (v *outcome) interrupt() {
+	if v.action != jobInterrupted {
+		v.action = jobInterrupted
+		v.why += " during the shutdown"
+	}
+}
+
+// asError returns a failure in the form that the client library takes.
+func (v *outcome) asError() error {
+	var err error = commandError{v}
+	switch {
+	case v.action == jobRejected:
+		return client.Reject(err)
+	case v.delay > 0:
+		return client.RetryAfter(v.delay, err)
+	}
+	return err
 }
 
 func (v *outcome) text() string {

@@ -18,7 +18,6 @@ import (
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Config says what a worker does.
@@ -98,8 +97,7 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 		looking.Go(func() { end(w.awaitEmpty(taking)) })
 	}
 	err := c.Subscribe(taking, w.Queue.Topic, func(owned context.Context, job *client.Message) error {
-		w.take(taking, owned, job, end)
-		return nil
+		return w.take(taking, owned, job, end)
 	}, client.Options{Group: w.Queue.Group, Concurrency: w.Concurrency})
 	cause := context.Cause(taking)
 	end(nil)
@@ -112,21 +110,22 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 }
 
 // take begins with a job, unless the worker is ending. owned ends if the job is lost or stopped.
-func (w *worker) take(taking, owned context.Context, job *client.Message, end context.CancelCauseFunc) {
+// The result is that of acknowledge.
+func (w *worker) take(taking, owned context.Context, job *client.Message, end context.CancelCauseFunc) error {
 	if w.outputClosed() {
 		end(errNoOutput)
 	}
 	n := w.taken.Add(1)
 	if taking.Err() != nil || w.Count > 0 && n > w.Count {
 		job.GiveBack() // it was on its way
-		return
+		return nil
 	}
 	w.running.Add(1)
 	defer w.running.Add(-1)
 	if n == w.Count {
 		end(nil)
 	}
-	w.do(owned, job, end)
+	return w.do(owned, job, end)
 }
 
 // outputClosed reports whether nobody reads what commands write. They would fail for that, whatever
@@ -139,7 +138,7 @@ func (w *worker) outputClosed() bool {
 }
 
 // do runs the command for a job, and says what becomes of the job.
-func (w *worker) do(owned context.Context, job *client.Message, end context.CancelCauseFunc) {
+func (w *worker) do(owned context.Context, job *client.Message, end context.CancelCauseFunc) error {
 	files, err := newJobFiles()
 	if err != nil {
 		w.noFiles.Do(func() { w.Warn(err) })
@@ -154,18 +153,18 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 	ended := ctx.Err() // before it was done
 	cancel()
 	announced()
-	v := w.outcomeOf(err, errors.Is(ended, context.DeadlineExceeded), w.endedByShutdown(err, ended))
+	v := w.outcomeOf(err, errors.Is(ended, context.DeadlineExceeded), ended != nil && w.killed.Err() != nil)
 	wrote := files.take()
 	switch code, ran := exitCode(err); {
-	case err == nil || ended != nil || v.action == jobInterrupted:
+	case err == nil || ended != nil || ran && w.shutdown.Err() != nil:
 	case w.outputClosed():
 		end(errNoOutput)
 		job.GiveBack()
-		return
+		return nil
 	case !ran:
 		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
 		job.GiveBack()
-		return
+		return nil
 	case code == exitNotFound || code == exitNotAllowed:
 		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
 	}
@@ -183,48 +182,38 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 		v.exit = exit.Error()
 	}
 	v.stderr = lastErrors.String()
-	w.acknowledge(job, v)
+	exitedWithFailure := err != nil && ended == nil && owned.Err() == nil && v.delay == 0
+	return w.acknowledge(job, v, exitedWithFailure || v.action == jobInterrupted)
 }
 
-// signalsApart is how much later than its command a worker may notice a signal that was sent to both.
-const signalsApart = time.Second
-
-// endedByShutdown returns what has ended a command because the worker shuts down, or "". err is the command's
-// result, and ended is the error of its context. A supervisor such as systemd signals all processes of a service,
-// so a command can die of the signal that asks its worker to finish.
-func (w *worker) endedByShutdown(err, ended error) string {
-	switch {
-	case ended != nil && w.killed.Err() != nil:
-		return "the second signal"
-	case ended == nil && endedByStopSignal(err) && !wait.For(w.shutdown, signalsApart):
-		return "the signal that stops the worker"
+// acknowledge tells the broker what becomes of a job, and returns the result for the library's handler.
+//
+// A supervisor such as systemd signals all processes of a service, so a command can fail because of the signal that asks
+// its worker to finish. If mayBeShutdown is set, the library therefore decides whether the job is interrupted instead.
+func (w *worker) acknowledge(job *client.Message, v outcome, mayBeShutdown bool) error {
+	w.unanswered.Add(1)
+	decided := func(interrupted bool) {
+		final := v
+		if interrupted {
+			final.interrupt()
+		}
+		w.answers.Go(func() {
+			defer w.unanswered.Add(-1)
+			w.record(job, final, job.Wait(context.Background()))
+		})
 	}
-	return ""
-}
-
-// acknowledge tells the broker what becomes of a job.
-func (w *worker) acknowledge(job *client.Message, v outcome) {
-	switch v.action {
-	case jobDone:
+	switch {
+	case mayBeShutdown:
+		return commandFailure{error: v.asError(), shutdown: w.shutdown.Done(), decided: decided}
+	case v.action == jobDone:
 		job.Ack()
-	case jobRejected:
-		job.Fail(client.Reject(commandError{&v}))
-	case jobInterrupted:
-		job.Interrupt()
-	case jobSnoozed:
+	case v.action == jobSnoozed:
 		job.Snooze(v.delay)
 	default:
-		var err error = commandError{&v}
-		if v.delay > 0 {
-			err = client.RetryAfter(v.delay, err)
-		}
-		job.Fail(err)
+		job.Fail(v.asError())
 	}
-	w.unanswered.Add(1)
-	w.answers.Go(func() {
-		defer w.unanswered.Add(-1)
-		w.record(job, v, job.Wait(context.Background()))
-	})
+	decided(false)
+	return nil
 }
 
 // exitCode is that of a command, or tells that it has not run.

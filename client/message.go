@@ -71,7 +71,7 @@ type incoming struct {
 	unsnoozed bool          // its snooze was sent as a release; guarded by the source
 	stop      atomic.Uint32 // an index in stops
 	uncounted int8          // earlier deliveries that do not count towards the delivery limit
-	alone     bool          // it is suspected of crashing workers (isolation.go)
+	alone     bool          // it is suspected of crashing workers, and the process pauses for it (isolation.go)
 	began     time.Duration // when the work on it was first seen, from when it came; 0: not yet; guarded by the source
 }
 
@@ -115,12 +115,20 @@ const (
 // verdict is what a worker says about a message.
 type verdict struct {
 	kind    kind
-	alone   bool                // of renew: the message starts as the only one of the process
+	company company             // of renew
 	delay   time.Duration       // of release and snooze; 0: as the group has it; atOnce, notStarted, interrupted: none
 	reason  string              // of release and reject
 	failure *queuewire.JobError // of release and reject, for the history; nil: the reason says everything
 	in      *transaction        // of acceptIn
 }
+
+// company is what a renewal says about the other messages of the process (isolation.go). Most renewals say nothing.
+type company int8
+
+const (
+	startsAlone company = iota + 1 // the message starts as the only one
+	notAlone                       // other messages are about to start beside it
+)
 
 const (
 	atOnce      time.Duration = -1 // releases a message without the group's backoff

@@ -50,7 +50,7 @@ type delivery struct {
 	listed   atomic.Uint32 // 1: it is among the partition's dirty ones
 	begun    atomic.Int32  // so many messages were taken, from the first on; more than there are: all
 
-	isolationWait time.Duration // how long a suspect among the messages waits to run alone; 0: there is none
+	isolationWait time.Duration // how long the process may pause for a suspect among the messages; 0: there is none
 
 	// These are guarded by the mutex of the buffer.
 	claimed bool  // a worker takes its messages
@@ -80,7 +80,7 @@ type answer struct {
 
 // extension is a call of Message.Extend.
 type extension struct {
-	alone   bool // see verdict
+	company company
 	message *incoming
 	lock    time.Duration
 	done    chan error // has room for the result
@@ -196,20 +196,25 @@ func (d *delivery) extend(ctx context.Context, m *incoming, lock time.Duration) 
 	return d.send(ctx, &extension{message: m, lock: lock, done: make(chan error, 1)})
 }
 
-// send returns the result of an extension.
-func (d *delivery) send(ctx context.Context, e *extension) error {
+// request queues an extension, and does not wait for its result.
+func (d *delivery) request(e *extension) {
 	p := d.part
 	p.mu.Lock()
 	p.mu.extends = append(p.mu.extends, e)
 	s := p.mu.session
 	p.mu.Unlock()
 	s.hurry()
+}
+
+// send returns the result of an extension.
+func (d *delivery) send(ctx context.Context, e *extension) error {
+	d.request(e)
 	select {
 	case err := <-e.done:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-p.member.ended:
+	case <-d.part.member.ended:
 		return ErrLost
 	}
 }
@@ -323,7 +328,7 @@ func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, nex
 	clear(p.mu.dirty)
 	p.mu.dirty, p.mu.told = p.mu.dirty[:0], false
 	for _, e := range p.mu.extends {
-		out = e.answer(out)
+		out = e.answer(out, lock)
 	}
 	p.mu.extends = nil
 	due := func(d *delivery) bool { return !d.renewAt.After(now) }
@@ -398,18 +403,21 @@ func (p *partition) sorted(all []answer) []answer {
 	return out
 }
 
-// answer appends the extension, if the message is still worked on.
-func (e *extension) answer(out []answer) []answer {
+// answer appends the extension, if the message is still worked on. lock is the queue's lock time.
+func (e *extension) answer(out []answer, lock time.Duration) []answer {
 	d, m := e.message.source.(*delivery), e.message
 	if m.state.Load() > given || m.stopped() != nil {
 		e.done <- m.lostError()
 		return out
 	}
+	if left := time.Until(d.lockEnd(m)); e.company == notAlone && left > lock {
+		e.lock = left // the handler has extended the lock, and relies on that
+	}
 	// slices.BinarySearchFunc would copy the states of other messages while their workers change them.
 	i := sort.Search(len(d.states), func(i int) bool { return d.offset(i) >= m.at })
 	ran := max(d.ran(m, time.Now()), time.Millisecond) // whoever extends it has begun
 	return append(out, answer{
-		verdict: verdict{kind: renew, alone: e.alone}, first: m.at, last: m.at, from: d, lo: i, hi: i + 1, lock: e.lock, extension: e, ran: ran, until: d.lockEnd(m),
+		verdict: verdict{kind: renew, company: e.company}, first: m.at, last: m.at, from: d, lo: i, hi: i + 1, lock: e.lock, extension: e, ran: ran, until: d.lockEnd(m),
 	})
 }
 

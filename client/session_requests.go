@@ -166,11 +166,13 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 	case a.delay > 0:
 		queuewire.Delay(tags, min(a.delay, queuewire.MaxDelay))
 	}
-	if a.kind == renew && a.from.part.member.shutsDown() {
-		queuewire.Interrupted(tags)
-	}
-	if a.alone {
+	switch { // a broker heeds only one of these
+	case a.company == startsAlone:
 		queuewire.Alone(tags)
+	case a.company == notAlone:
+		queuewire.NotAlone(tags)
+	case a.kind == renew && a.from.part.member.shutsDown():
+		queuewire.Interrupted(tags)
 	}
 	if a.lock > 0 {
 		queuewire.Lock(tags, a.lock)

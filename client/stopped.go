@@ -100,6 +100,9 @@ func (p *partition) watchRunning(now time.Time) (unbegun []*incoming) {
 			case m.began == 0:
 				if state == given || m.inHandler() {
 					m.began = max(now.Sub(d.came), 1)
+					if d.isolationWait > 0 { // until it hears of the start, the broker reports that the suspect waits
+						p.renewUnchanged(m, now)
+					}
 				}
 			case limit > 0 && d.ran(m, now) >= limit, asksExtended && state == working && d.kept(m).After(now.Add(2*askCancelledEvery)):
 				p.renewUnchanged(m, now) // the limit may have been raised

@@ -141,7 +141,8 @@ func RetryAfter(d time.Duration, err error) error {
 // have done. While a handler runs, its message stays its own, up to [QueueOptions.MaxRunningTime].
 //
 // A message whose last two workers were lost may be what crashes them, so it runs alone: all calls of
-// Subscribe and SubscribeBatch in the process finish their handlers, and pause until it has run.
+// Subscribe and SubscribeBatch in the process finish their handlers, and pause until it has run. The pause
+// ends after ten seconds at the latest, or after four times as long for each further worker that was lost.
 //
 // If no broker can be reached, Subscribe waits until there is one. It returns the errors that
 // waiting cannot cure: a wrong login, wrong TLS, missing rights, a group that is no share group, a

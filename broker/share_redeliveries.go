@@ -11,16 +11,20 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// encode lays out the response. The few responses that have redeliveries get their last section, the tagged fields,
+// encode lays out the response. The few responses that have redeliveries or a loss limit get their last section, the tagged fields,
 // from here, because the encoder is a public package that knows nothing of queues.
 func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	redeliveries := f.redeliveries()
-	if len(redeliveries) == 0 {
+	lossLimit := f.lossLimit()
+	if len(redeliveries) == 0 && lossLimit == 0 {
 		chunks, _, err := f.encoder.Encode(h, &f.answer)
 		return chunks, err
 	}
 	var tags kmsg.Tags
-	tags.Set(queuewire.TagRedeliveries, redeliveries)
+	if len(redeliveries) > 0 {
+		tags.Set(queuewire.TagRedeliveries, redeliveries)
+	}
+	queuewire.SetLossLimit(&tags, lossLimit)
 	queuewire.SetMaxRunning(&tags, units.Millis(f.answer.MaxRunningMillis))
 	f.answer.MaxRunningMillis = 0
 	chunks, frameBytes, err := f.encoder.Encode(h, &f.answer)
@@ -33,6 +37,16 @@ func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	fields := tags.AppendEach(nil)
 	binary.BigEndian.PutUint32(chunks[0].Bytes, uint32(frameBytes+len(fields)-protocol.SizeBytes))
 	return append(chunks, protocol.Chunk{Bytes: fields, Tag: -1}), nil
+}
+
+// lossLimit returns the value for queuewire.SetLossLimit.
+func (f *shareFetchCall) lossLimit() int {
+	for i := range f.items {
+		if limit := f.items[i].taken.LossLimit; limit > 0 && f.reportsStarts {
+			return limit
+		}
+	}
+	return 0
 }
 
 // redeliveries returns the value of queuewire.TagRedeliveries.

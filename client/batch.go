@@ -58,6 +58,7 @@ func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler Batch
 		if running.Err() != nil {
 			giveBack(batch, notStarted)
 		} else if len(batch) > 0 {
+			defer m.occupy(o.BatchSize - len(batch))()
 			if o.Timeout > 0 {
 				defer c.failIfHung(&o, batch...).Stop()
 			}

@@ -71,6 +71,7 @@ func (c *Client) newMember(queue string, o *Options, concurrency int) (*member, 
 		ended: make(chan struct{}), stale: make(chan struct{}, 1), said: make(chan struct{}, 1), ready: newBuffer(),
 	}
 	m.concurrency = concurrency
+	m.noPrefetch.Store(true) // until a broker has reported the queue's limit
 	m.outage = outage{topic: queue, group: o.Group, rotation: &c.rotation}
 	m.mu.parts, m.mu.sessions, m.mu.fatal = map[int32]*partition{}, map[int32]*session{}, make(chan struct{})
 	var err error

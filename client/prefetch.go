@@ -15,13 +15,22 @@ const (
 	mostAhead = 1000
 	// nobody is more messages than there can be.
 	nobody = math.MaxInt64
+	// leastPrefetchLimit is the lowest loss limit that allows prefetching. From this limit on, brokers deliver last
+	// attempts one at a time.
+	leastPrefetchLimit = 3
 )
 
 // prefetch decides how many messages a member asks for: as many as there are free handlers, and
 // some more if the handlers are fast. So no message waits here for long while others could
 // work on it.
+//
+// If a queue does not isolate crashes, the loss of a worker counts against its prefetched messages too, and could make
+// dead letters of messages that have never started. Brokers then report the queue's delivery limit as the loss limit.
+// With a low limit the member does not prefetch. With any limit it keeps no last attempt without a free handler.
 type prefetch struct {
 	concurrency int
+	lossLimit   atomic.Int32 // 0: none, or the broker does not report it
+	noPrefetch  atomic.Bool
 	done        atomic.Int64 // decided messages, since the beginning
 	roomAt      atomic.Int64 // there is room for the first session in line when done is as high; nobody: none waits
 
@@ -98,6 +107,10 @@ func (m *member) leading() (n int) {
 // handler. The caller holds flow.
 func (m *member) measure(now time.Time) {
 	f := &m.flow
+	if m.noPrefetch.Load() {
+		f.ahead = 0
+		return
+	}
 	since, done := now.Sub(f.at), m.done.Load()
 	if since < time.Millisecond || since < aheadFor && done-f.doneAt < int64(4*max(m.concurrency, 50)) {
 		return
@@ -106,6 +119,36 @@ func (m *member) measure(now time.Time) {
 	f.rate = (f.rate + rate) / 2
 	f.at, f.doneAt = now, max(done, f.doneAt)
 	f.ahead = min(int(f.rate*aheadFor.Seconds()), mostAhead)
+}
+
+// setLossLimit takes the loss limit from a response with messages.
+func (m *member) setLossLimit(limit int) {
+	m.lossLimit.Store(int32(limit))
+	m.noPrefetch.Store(limit > 0 && limit < leastPrefetchLimit)
+}
+
+// shedLastAttempts gives back the messages that have no free handler, and that a crash would turn into dead letters.
+func (m *member) shedLastAttempts() {
+	limit := int(m.lossLimit.Load())
+	if limit == 0 {
+		return
+	}
+	var waiting []*incoming
+	for _, p := range m.partitions() {
+		waiting = p.heldSince(time.Now().Add(time.Nanosecond), waiting)
+	}
+	m.shed(slices.DeleteFunc(waiting, func(in *incoming) bool { return in.attempt() < limit }))
+}
+
+// occupy counts the unused part of a running batch as taken, if the member must not prefetch. Messages that were fetched
+// for that part would have to wait for the handler. The caller calls vacate when the handler has returned.
+func (m *member) occupy(unused int) (vacate func()) {
+	if !m.noPrefetch.Load() {
+		return func() {}
+	}
+	m.done.Add(-int64(unused))
+	m.shedLastAttempts()
+	return func() { m.finished(unused) }
 }
 
 // finished says that so many messages are decided.
@@ -173,6 +216,9 @@ func (m *member) deliver(asked int, all []*delivery) {
 		}
 	}
 	m.returned(asked, got)
+	if got > 0 {
+		m.shedLastAttempts()
+	}
 	giveBack(m.ready.add(all), notStarted)
 	if m.isolator.paused() {
 		giveBack(m.ready.drain(), notStarted)

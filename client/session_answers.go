@@ -180,6 +180,9 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 	for _, d := range all {
 		d.noteRedeliveries(redeliveries)
 	}
+	if len(all) > 0 {
+		s.member.setLossLimit(queuewire.LossLimit(&resp.UnknownTags))
+	}
 	s.member.deliver(c.room, all)
 }
 

@@ -28,7 +28,7 @@ func (s *session) sendFetch(parts []*partition, answers []told, room int) {
 		req.MaxWaitMillis, req.MinBytes = int32(m.fetchWait().Milliseconds()), 1
 	}
 	req.MaxBytes, req.MaxRecords, req.BatchSize = fetchBytes, int32(room), int32(max(room, 1))
-	if room < exactBelow {
+	if room < exactBelow || m.noPrefetch.Load() {
 		req.ShareAcquireMode = 1
 	}
 	topic := kmsg.ShareFetchRequestTopic{TopicID: m.topicID()}

@@ -108,3 +108,23 @@ func Redeliveries(response *kmsg.Tags) (all []Redelivery) {
 	}
 	return all
 }
+
+// tagLossLimit is a tag of a response with records to a ShareFetch that ReportsStarts has marked: int32.
+const tagLossLimit = 10002
+
+// SetLossLimit tells a member that its loss would count as an attempt of all its records, including those that it has not
+// started, and that the queue has this delivery limit. The limit 0 adds nothing.
+func SetLossLimit(response *kmsg.Tags, limit int) {
+	if limit > 0 {
+		response.Set(tagLossLimit, binary.BigEndian.AppendUint32(nil, uint32(limit)))
+	}
+}
+
+// LossLimit returns what SetLossLimit has set, or 0.
+func LossLimit(response *kmsg.Tags) int {
+	value := TagValue(response, tagLossLimit)
+	if len(value) != 4 {
+		return 0
+	}
+	return int(int32(binary.BigEndian.Uint32(value)))
+}

@@ -52,6 +52,15 @@ func (p *Partition) isolates(w *Worker) bool {
 	return w.Isolates && p.cfg.RecordsAttempts && !p.cfg.NoRenewal && (limit <= 0 || limit >= leastIsolatedLimit)
 }
 
+// LossLimit returns the delivery limit if the loss of a worker would count as an attempt of all its records, including those
+// that it has not started. Otherwise it returns 0.
+func (p *Partition) LossLimit(w *Worker) int {
+	if p.isolates(w) {
+		return 0
+	}
+	return max(p.cfg.DeliveryLimit, 0)
+}
+
 // isSuspect reports whether a worker is told to run the records of r alone.
 func (p *Partition) isSuspect(r *run, w *Worker) bool {
 	return r.losses >= lossesToIsolate && p.isolates(w)

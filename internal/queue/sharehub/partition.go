@@ -123,6 +123,8 @@ type Taken struct {
 	Limited bool
 	// ByKey has the deliveries key by key, if Limits.SameKey has taken them in another order than by offset.
 	ByKey []share.Delivery
+	// LossLimit is share.Partition.LossLimit for the member that has got the deliveries.
+	LossLimit int
 
 	main          log.Range   // the batches that were read first: see Parts
 	before, after []log.Range // further batches

@@ -49,6 +49,35 @@ func TestOptionsOfAcknowledgements(t *testing.T) {
 	}
 }
 
+func TestVerdictsOfAcknowledgements(t *testing.T) {
+	const release, renew = 2, 4
+	for _, c := range []struct {
+		ackType int8
+		tag     uint32
+		want    share.Verdict
+	}{
+		{1, queuewire.TagNotStarted, share.Ack},
+		{release, 0, share.Release},
+		{release, queuewire.TagNotStarted, share.Return},
+		{release, queuewire.TagInterrupted, share.Interrupt},
+		{renew, 0, share.Extend},
+		{renew, queuewire.TagInterrupted, share.ExtendInShutdown},
+		{renew, queuewire.TagAlone, share.ExtendAlone},
+		{renew, queuewire.TagNotAlone, share.ExtendNotAlone},
+		{queuewire.Snooze, 0, share.Snooze},
+		{queuewire.Snooze, queuewire.TagNotStarted, share.Skip},
+		{queuewire.AcceptIn, 0, share.AckIn},
+		{int8(share.Excuse), 0, share.Unknown}, // a client cannot name a verdict by its number
+		{int8(share.Return), 0, share.Unknown},
+	} {
+		var tags kmsg.Tags
+		tags.Set(c.tag, []byte{0})
+		if a, wrong := acknowledgement(0, 0, []int8{c.ackType}, &tags); wrong != "" || a.Verdicts[0] != c.want {
+			t.Errorf("type %d with tag %d is the verdict %d, %q; want %d", c.ackType, c.tag, a.Verdicts[0], wrong, c.want)
+		}
+	}
+}
+
 // A record that is released with a delay comes again after it, and one whose lock is given
 // up comes at once, whatever the group's configs say.
 func TestOptionsOnTheWire(t *testing.T) {

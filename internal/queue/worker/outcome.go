@@ -29,6 +29,8 @@ type outcome struct {
 	reason string        // in the command's words; empty: it has written none
 	exit   string        // how the command has ended, such as "exit status 3"; empty: it has not run, or has succeeded
 	stderr string        // the end of its standard error, if the worker has seen that
+
+	mayBeShutdown bool // the failure is an interruption if the worker shuts down
 }
 
 // commandError is a failed command, for the job's history.

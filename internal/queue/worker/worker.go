@@ -97,7 +97,11 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 		looking.Go(func() { end(w.awaitEmpty(taking)) })
 	}
 	err := c.Subscribe(taking, w.Queue.Topic, func(owned context.Context, job *client.Message) error {
-		return w.take(taking, owned, job, end)
+		if v := w.take(taking, owned, job, end); v != nil {
+			return w.acknowledge(job, *v)
+		}
+		job.GiveBack()
+		return nil
 	}, client.Options{Group: w.Queue.Group, Concurrency: w.Concurrency})
 	cause := context.Cause(taking)
 	end(nil)
@@ -110,15 +114,14 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 }
 
 // take begins with a job, unless the worker is ending. owned ends if the job is lost or stopped.
-// The result is that of acknowledge.
-func (w *worker) take(taking, owned context.Context, job *client.Message, end context.CancelCauseFunc) error {
+// The result is that of do.
+func (w *worker) take(taking, owned context.Context, job *client.Message, end context.CancelCauseFunc) *outcome {
 	if w.outputClosed() {
 		end(errNoOutput)
 	}
 	n := w.taken.Add(1)
 	if taking.Err() != nil || w.Count > 0 && n > w.Count {
-		job.GiveBack() // it was on its way
-		return nil
+		return nil // it was on its way
 	}
 	w.running.Add(1)
 	defer w.running.Add(-1)
@@ -137,8 +140,8 @@ func (w *worker) outputClosed() bool {
 	})
 }
 
-// do runs the command for a job, and says what becomes of the job.
-func (w *worker) do(owned context.Context, job *client.Message, end context.CancelCauseFunc) error {
+// do runs the command for a job, and returns what becomes of the job. nil means that the job was not tried.
+func (w *worker) do(owned context.Context, job *client.Message, end context.CancelCauseFunc) *outcome {
 	files, err := newJobFiles()
 	if err != nil {
 		w.noFiles.Do(func() { w.Warn(err) })
@@ -159,11 +162,9 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 	case err == nil || ended != nil || ran && w.shutdown.Err() != nil:
 	case w.outputClosed():
 		end(errNoOutput)
-		job.GiveBack()
 		return nil
 	case !ran:
 		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
-		job.GiveBack()
 		return nil
 	case code == exitNotFound || code == exitNotAllowed:
 		end(fmt.Errorf("%w: %s", errNoCommand, v.why))
@@ -183,14 +184,15 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 	}
 	v.stderr = lastErrors.String()
 	exitedWithFailure := err != nil && ended == nil && owned.Err() == nil && v.delay == 0
-	return w.acknowledge(job, v, exitedWithFailure || v.action == jobInterrupted)
+	v.mayBeShutdown = exitedWithFailure || v.action == jobInterrupted
+	return &v
 }
 
 // acknowledge tells the broker what becomes of a job, and returns the result for the library's handler.
 //
 // A supervisor such as systemd signals all processes of a service, so a command can fail because of the signal that asks
-// its worker to finish. If mayBeShutdown is set, the library therefore decides whether the job is interrupted instead.
-func (w *worker) acknowledge(job *client.Message, v outcome, mayBeShutdown bool) error {
+// its worker to finish. The library therefore decides whether such a job is interrupted instead.
+func (w *worker) acknowledge(job *client.Message, v outcome) error {
 	w.unanswered.Add(1)
 	decided := func(interrupted bool) {
 		final := v
@@ -203,7 +205,7 @@ func (w *worker) acknowledge(job *client.Message, v outcome, mayBeShutdown bool)
 		})
 	}
 	switch {
-	case mayBeShutdown:
+	case v.mayBeShutdown:
 		return commandFailure{error: v.asError(), shutdown: w.shutdown.Done(), decided: decided}
 	case v.action == jobDone:
 		job.Ack()

@@ -127,6 +127,22 @@ func snoozeAtShutdown(s *stage) {
 	s.equal("the history", outcomes(s.history(w, "polite")), "(snoozed)")
 }
 
+// Only one delivery is allowed, so a failure would make a dead letter.
+func errorsInShutdown(s *stage) {
+	s.create(settings{"max_deliveries": 1})
+	s.put(Task{Name: "during", Do: FailInShutdown})
+	w := s.work(2)
+	s.awaitLines(w, "start during", 1)
+	s.put(Task{Name: "before", Do: FailWithSignal})
+	awaitExit(s.T, w, 0)
+	for _, task := range []string{"during", "before"} {
+		attempts := s.history(w, task)
+		s.equal("the history", outcomes(attempts), "(interrupted)")
+		s.contains("the error's message", attempts[0].Error.Message, "out of paper")
+	}
+	s.awaitDepth(depth{ready: 2})
+}
+
 // The five other jobs take longer than the guilty one, so they only finish if they do not run beside it.
 // Over HTTP each crash takes a visibility timeout to be noticed, which is why that is so short.
 func crashingJob(s *stage) {

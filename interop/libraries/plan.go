@@ -149,4 +149,12 @@ const (
 	Crash Action = "crash"
 	// Hang never returns, and ignores the library's request to stop.
 	Hang Action = "hang"
+	// FailInShutdown waits until the library signals that a shutdown has begun, and then fails like Fail.
+	FailInShutdown Action = "fail-in-shutdown"
+	// FailWithSignal sends SIGTERM to the driver's process, and fails like Fail without waiting for the shutdown.
+	// A handler does so when a signal to its process group kills its child process.
+	FailWithSignal Action = "fail-with-signal"
+	// Block holds the GIL or blocks Node's event loop until the gate is open. It then waits without blocking until
+	// the gate's file also exists with the suffix "-end". It never looks for a stop. The Go driver lacks this action.
+	Block Action = "block"
 )

@@ -1,5 +1,6 @@
 // Carries out a Plan of ../plan.go with the library for TypeScript.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -50,9 +51,17 @@ async function handle(job: Job<Task>) {
   if (task.do === "throw") feedPaper();
   if (task.do === "crash") process.kill(process.pid, "SIGKILL");
   if (task.do === "hang") await new Promise(() => {});
-  if (task.do === "yield") {
+  if (task.do === "yield" || task.do === "fail-in-shutdown") {
     if (!job.shutdown.aborted) await once(job.shutdown, "abort");
-    throw new Snooze(HOUR);
+    throw task.do === "yield" ? new Snooze(HOUR) : new Error("out of paper");
+  }
+  if (task.do === "fail-with-signal") {
+    process.kill(process.pid, "SIGTERM");
+    throw new Error("out of paper");
+  }
+  if (task.do === "block") {
+    execFileSync("sh", ["-c", 'while [ ! -e "$0" ] && kill -0 $PPID; do sleep 0.1; done', task.gate]);
+    while (!existsSync(`${task.gate}-end`)) await sleep(PAUSE);
   }
   while (task.do === "hold" && !existsSync(task.gate)) {
     await sleep(PAUSE);

@@ -7,9 +7,11 @@ The name of a driver for PostgreSQL there says how it fills an outbox.
 import asyncio
 import base64
 import contextlib
+import ctypes
 import importlib
 import json
 import os
+import shlex
 import signal
 import ssl
 import sys
@@ -78,7 +80,7 @@ def begin(job: Job) -> float:
 
 
 def act(job: Job) -> None:
-    """Carries out the actions that do not wait."""
+    """Carries out the actions that do not wait for the library."""
     action = job.data.get("do")
     if action == "fail" or (action == "fail-once" and job.deliveries == 1):
         raise OSError("out of paper")
@@ -92,17 +94,31 @@ def act(job: Job) -> None:
         feed_paper()
     if action == "crash":
         os.kill(os.getpid(), signal.SIGKILL)
+    if action == "fail-with-signal":
+        os.kill(os.getpid(), signal.SIGTERM)
+        raise OSError("out of paper")
+    if action == "block":
+        block(job.data["gate"])
+
+
+def block(gate: str) -> None:
+    script = f"while [ ! -e {shlex.quote(gate)} ] && kill -0 $PPID; do sleep 0.1; done"
+    ctypes.PyDLL(None).system(script.encode())  # PyDLL keeps the GIL
+    while not os.path.exists(f"{gate}-end"):
+        time.sleep(PAUSE)
 
 
 def is_held(job: Job) -> bool:
     action = job.data.get("do")
     if action == "yield" and job.shutdown:
         raise Snooze(HOUR)
-    return action == "yield" or (action == "hold" and not os.path.exists(job.data["gate"]))
+    if action == "fail-in-shutdown" and job.shutdown:
+        raise OSError("out of paper")
+    return action in ("yield", "fail-in-shutdown") or (action == "hold" and not os.path.exists(job.data["gate"]))
 
 
 def report_stop(job: Job) -> None:
-    if job.stop_reason:
+    if job.data.get("do") != "block" and job.stop_reason:
         say("stopped", job.data["name"], job.stop_reason.code)
 
 

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -214,8 +215,13 @@ func handle(ctx context.Context, task libraries.Task, m *client.Message) error {
 	case task.Do == libraries.Yield:
 		<-client.ShuttingDown(ctx)
 		return client.Snooze(time.Hour)
+	case task.Do == libraries.FailInShutdown:
+		<-client.ShuttingDown(ctx)
+		return errOutOfPaper
+	case task.Do == libraries.FailWithSignal:
+		return cmp.Or(signalSelf(syscall.SIGTERM), errOutOfPaper)
 	case task.Do == libraries.Crash:
-		return crash()
+		return signalSelf(os.Kill)
 	case task.Do == libraries.Hang:
 		select {}
 	}
@@ -234,12 +240,12 @@ func (PaperJam) Error() string { return "tray 2" }
 
 func feedPaper() { panic(PaperJam{}) }
 
-func crash() error {
+func signalSelf(sig os.Signal) error {
 	self, err := os.FindProcess(os.Getpid())
 	if err != nil {
 		return err
 	}
-	return self.Kill()
+	return self.Signal(sig)
 }
 
 func hold(ctx context.Context, task libraries.Task) error {

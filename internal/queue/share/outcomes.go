@@ -219,10 +219,13 @@ func (p *Partition) requeue(r *run, s span, row *rule, o *Options) {
 		wait = max(o.Delay, time.Millisecond)
 		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !row.inPlace && !r.expired
 		together = false
+	case stopsItsWorkers(r, row, o):
+		wait = p.backoff(r)
+		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !p.usedUp(r)
 	case row.backoff:
 		wait = o.Delay
-		if wait == 0 && p.cfg.Backoff != nil {
-			wait = p.cfg.Backoff(max(r.suspicion(), 1))
+		if wait == 0 {
+			wait = p.backoff(r)
 		}
 		behind = p.goesBehind(r) && (row.limit == deliveryLimit || wait != None)
 	}
@@ -244,6 +247,21 @@ func (p *Partition) requeue(r *run, s span, row *rule, o *Options) {
 		reported := outcome == queuewire.OutcomeFailed || outcome == queuewire.OutcomeSnoozed
 		p.putBehind(s, failure{since: since, together: together, reported: reported})
 	}
+}
+
+// stopsItsWorkers reports whether the error of an interrupted attempt may be the cause of the shutdown, and not its result.
+// A supervisor may stop a worker whose job has run out of memory, and some workers exit after each job. Such an attempt
+// still does not count, but the record must not be the first job of every new worker.
+func stopsItsWorkers(r *run, row *rule, o *Options) bool {
+	return row.limit == interruptionLimit && o.Error != queuewire.JobError{} && r.interruptions >= interruptionsOfFailure
+}
+
+// backoff returns how long the records of a run wait before their retry.
+func (p *Partition) backoff(r *run) time.Duration {
+	if p.cfg.Backoff == nil {
+		return 0
+	}
+	return p.cfg.Backoff(max(r.suspicion(), 1))
 }
 
 // reasonAfter returns the error text that stays with the records of a run. Only a failure replaces the earlier one.

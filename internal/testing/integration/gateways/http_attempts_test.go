@@ -268,3 +268,27 @@ func TestWithdrawnAloneMakesACrashUncountedAndQuadruplesTheLimit(t *testing.T) {
 		s.wantHistory("q:0:0", "worker_lost worker_lost worker_lost worker_lost*")
 	})
 }
+
+// A worker that exits after each job, or whose supervisor stops it when a job fails, reports each error as an interruption.
+func TestJobThatStopsItsWorkersLetsOthersPass(t *testing.T) {
+	withAPI(t, 1, `{"partitions":1,"backoff":"10s"}`, func(s *apiRig) {
+		for _, value := range []string{"bad", "good", "good"} {
+			s.publish(1, "", value)
+		}
+		var order []string
+		for range 7 {
+			j := s.takeOneAs(1, "", "")
+			order = append(order, *j.Value)
+			if *j.Value == "bad" {
+				s.settle(1, "nack", j, `,"interrupted":true,"error":{"message":"out of memory"}`, http.StatusOK)
+			}
+		}
+		if got := strings.Join(order, " "); got != "bad bad bad bad bad good good" {
+			t.Errorf("the workers get: %s", got)
+		}
+		s.take(1, "wait=5s", 0)
+		if j := s.takeOneAs(1, "wait=10s", ""); j.Attempt != 1 {
+			t.Errorf("an interruption has counted: %+v", j)
+		}
+	})
+}

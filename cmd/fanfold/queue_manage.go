@@ -34,7 +34,10 @@ func newQueueResume(a *app) *cobra.Command {
 		Use:   "resume NAME",
 		Short: "Resume a paused queue",
 		Long: `Resumes delivery in a paused queue. For a push queue, this also ends the waits
-after failures and snoozes, even if the queue was not paused.`,
+after failures and snoozes, even if the queue was not paused.
+
+If the queue was not paused, this also ends the wait of jobs whose requests were
+cut off, as by a broker crash. Make sure first that their handlers have ended.`,
 		Example: "  fanfold queue resume emails",
 	})
 }

@@ -147,7 +147,7 @@ func (s *QueueState) collectFindings(now time.Time) {
 	}
 	s.Findings = append(s.Findings, s.stallFindings(now)...)
 	s.examineWorkers(now)
-	s.examineCutOff()
+	s.Findings = append(s.Findings, s.cutOffFindings()...)
 	s.examineJoining()
 	s.examineWaiting()
 	s.examineDeadLetters()
@@ -194,16 +194,18 @@ func (s *QueueState) examineWorkers(now time.Time) {
 	}
 }
 
-func (s *QueueState) examineCutOff() {
+// cutOffFindings reports the jobs that wait because their push requests were cut off.
+func (s *QueueState) cutOffFindings() []Finding {
 	if count(s.CutOff) == 0 {
-		return
+		return nil
 	}
 	timeout := "the push timeout"
 	if s.Push != nil {
 		timeout += " of " + units.FormatMillis(s.Push.TimeoutMillis)
 	}
-	s.add(CutOff, "the requests for %s were cut off, as by a restart. Handlers may still be running, so each such job and its key wait for %s",
+	what := fmt.Sprintf("the requests for %s were cut off, as by a restart. Handlers may still be running, so each such job waits for %s",
 		units.Plural(*s.CutOff, "job"), timeout)
+	return []Finding{{Kind: CutOff, What: what}}
 }
 
 func (s *QueueState) pushWaits() bool { return s.Push != nil && s.Push.Problem != "" }
@@ -317,6 +319,9 @@ func (s *QueueState) Status() string {
 	}
 	if s.pushWaits() {
 		parts = append(parts, string(NotPushed))
+	}
+	if count(s.CutOff) > 0 {
+		parts = append(parts, string(CutOff))
 	}
 	if s.Paused {
 		parts = append(parts, "paused")

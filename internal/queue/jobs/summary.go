@@ -101,6 +101,7 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 	if s.pushWaits() {
 		add(NotPushed, true, "%s", s.Push.Problem)
 	}
+	s.Troubles = append(s.Troubles, s.cutOffFindings()...)
 	if s.NoTopic {
 		s.Troubles = append(s.Troubles, withoutTopic)
 	}

@@ -217,7 +217,7 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 	}
 	switch {
 	case req.Verdict == endWaits:
-		return nil, p.EndWaits(ctx)
+		return nil, p.EndWaits(ctx, req.Late)
 	case req.Verdict == abandonTake:
 		if err := p.AbandonTake(ctx, uint64(req.Lease)); err != nil {
 			return nil, err

@@ -103,6 +103,14 @@ func parseReceipt(key, group, text string) (receipt, bool) {
 	return parsed, true
 }
 
+// IsReceiptOf reports whether a receipt names the partition and the offset of a job. It does not verify the receipt.
+func IsReceiptOf(text string, j *Job) bool {
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	r := binread.Reader{Rest: b}
+	r.Take(1 + 16) // the version and the topic id
+	return err == nil && int32(r.Uint32()) == j.Partition && int64(r.Uint64()) == j.Offset && r.Err == nil
+}
+
 // receiptKey returns the cluster's key. A node that has none proposes one. That changes nothing if
 // another node was first, and brings this node's metadata up to date.
 func (l *Leases) receiptKey(ctx context.Context) (string, error) {

@@ -141,9 +141,15 @@ func (l *Leases) settleLease(ctx context.Context, q Queue, jobs []settledJob, o 
 	}
 }
 
-// EndWaits makes the jobs of a queue ready that are snoozed, cut off or wait for a retry. It asks each leader once.
+// EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry. It asks each leader once.
 func (l *Leases) EndWaits(ctx context.Context, q Queue) error {
 	return l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: endWaits})
+}
+
+// EndCutOffWaits is EndWaits, and also ends the locks of jobs whose push requests were cut off. Release 0.6 ignores
+// the flag that asks for that.
+func (l *Leases) EndCutOffWaits(ctx context.Context, q Queue) error {
+	return l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: endWaits, Late: true})
 }
 
 // AbandonTake returns the jobs of the take with an id as not started, and ends that take if it is still under way.

@@ -2,8 +2,10 @@ package queueapi
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/stackgrow"
 )
 
@@ -33,11 +35,17 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 		atOnce.Wait = 0
 		jobs, _ = s.Take(ctx, c, q, atOnce) // the second take reports an error that lasts
 	}
+	taken := jobs
 	select {
 	case err = <-acked:
 	case <-time.After(ackLagsAtMost):
 		s.GiveBack(ctx, q, jobs)
 		jobs, err = nil, <-acked
+	}
+	if err == nil && refusedBecauseOf(taken, receipts, acks) {
+		s.GiveBack(ctx, q, jobs)
+		jobs = nil
+		err = s.ackAgain(ctx, c, q, receipts, acks)
 	}
 	if err != nil {
 		s.GiveBack(ctx, q, jobs)
@@ -47,6 +55,27 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 		jobs, err = s.Take(ctx, c, q, take)
 	}
 	return acks, jobs, err
+}
+
+// refusedBecauseOf reports whether a late ack was refused, and the take of the same call has locked its job.
+func refusedBecauseOf(taken []Job, receipts []string, acks []error) bool {
+	for i, refusal := range acks {
+		if refusal != nil && slices.ContainsFunc(taken, func(j Job) bool { return lease.IsReceiptOf(receipts[i], &j) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// ackAgain repeats the acks, and clears the errors of those that count now.
+func (s *Service) ackAgain(ctx context.Context, c Caller, q Queue, receipts []string, acks []error) error {
+	again, err := s.ackAll(ctx, c, q, receipts)
+	for i := range again {
+		if again[i] == nil {
+			acks[i] = nil
+		}
+	}
+	return err
 }
 
 func (s *Service) ackAll(ctx context.Context, c Caller, q Queue, receipts []string) ([]error, error) {

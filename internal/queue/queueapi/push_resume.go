@@ -6,21 +6,33 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // resumePush tells the node that posts a queue's jobs about a resume. The metadata does not show that if the queue was
 // not paused, or only for a moment. A declaration that names other settings too is no resume: programs repeat it at each start.
 func (m *making) resumePush(ctx context.Context, e Entry) {
 	resumes := m.made.Existed && len(m.d.Configs) == 1 && strings.EqualFold(m.d.Configs[setting.Paused], "false")
-	if _, pushes := m.Image.Definition(PushKey(m.d.Queue)); !resumes || !pushes || !e.Works() || m.Image.Hold() != cluster.NoHold {
+	if !resumes || !e.Works() || m.Image.Hold() != cluster.NoHold {
 		return
 	}
+	_, pushes := m.Image.Definition(PushKey(m.d.Queue))
 	if !m.s.May(m.caller, Need{queue.OpConfigureGroup, m.d.Queue}) {
-		m.note("its jobs keep waiting for their next attempts: ending that needs the right to alter-configs of the group")
+		if pushes {
+			m.note("its jobs keep waiting for their next attempts: ending that needs the right to alter-configs of the group")
+		}
 		return
 	}
+	if pushes {
+		m.tellPusher(ctx, e)
+	}
+	m.resumeCutOff(ctx, e, pushes)
+}
+
+func (m *making) tellPusher(ctx context.Context, e Entry) {
 	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
 	defer cancel()
 	if _, err := inner(m.s).AskPusher(ctx, inner(m.s).PushNode(e.Log), queuewire.PushQuestion{Queue: e.Key(), Resume: true}); err != nil {
@@ -30,7 +42,35 @@ func (m *making) resumePush(ctx context.Context, e Entry) {
 	}
 }
 
-// EndWaits makes the jobs of a queue ready that are snoozed, cut off or wait for a retry.
+// resumeCutOff ends the wait of the jobs whose requests were cut off. Their handlers may still be running, so the end of a
+// pause does not do that: operators pause a queue for a restart, and do not expect its jobs to run twice at once afterwards.
+// A queue has such jobs without a push of its own if it belongs to an SNS subscription, or if its push was removed.
+func (m *making) resumeCutOff(ctx context.Context, e Entry, pushes bool) {
+	wasPaused := len(m.made.Changes) > 0
+	n := m.s.roughCount(ctx, e)
+	if n == nil {
+		if pushes && !wasPaused {
+			m.note("its jobs cannot be counted now, so any whose requests were cut off keep waiting; resume it again")
+		}
+		return
+	}
+	cutOff := units.Plural(n.CutOff, "job")
+	switch {
+	case n.CutOff == 0:
+	case wasPaused:
+		m.note("the requests for %s were cut off, so the wait for the push timeout continues; if the handlers have ended, resume it again", cutOff)
+	case inner(m.s).Leases.EndCutOffWaits(ctx, lease.Queue{Topic: e.Log, Group: e.Group}) != nil:
+		m.note("the requests for %s were cut off, and that wait could not be ended; resume it again", cutOff)
+	default:
+		m.note("the wait has ended for %s whose requests were cut off", cutOff)
+	}
+	if pushes && !wasPaused && n.Locked > n.CutOff {
+		m.note("nothing changes for %s whose requests may still be open; after a restart or a failover, resume it again in 30 seconds",
+			units.Plural(n.Locked-n.CutOff, "locked job"))
+	}
+}
+
+// EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry.
 func (s *Service) EndWaits(ctx context.Context, c Caller, q Queue) error {
 	if err := s.begin(); err != nil {
 		return err

@@ -35,8 +35,9 @@ func (p *Partition) markCutOff(r *run) {
 	})
 }
 
-// unlockCutOff ends the locks of the records that are cut off, as if these locks had expired.
-func (p *Partition) unlockCutOff() {
+// UnlockCutOff ends the locks of the records that are cut off, as if these locks had expired.
+func (p *Partition) UnlockCutOff(now time.Time) {
+	p.Tick(now)
 	for _, s := range p.locked() {
 		if r := p.runs.at(s.first); r.cutOff {
 			p.abandon(r, &p.counters.TimedOut, lockExpiredText)

@@ -38,14 +38,18 @@ func (p *Partition) record(r *run, outcome queuewire.Outcome, counted bool, o *O
 	}
 }
 
-// wasNacked reports whether the last attempt of r failed or was interrupted, as opposed to losing its worker.
-func (r *run) wasNacked() bool {
+// wasNacked reports whether the worker of an earlier delivery of r has itself reported a failure or an interruption.
+// It returns false if the history does not have that delivery.
+func (r *run) wasNacked(delivery int16) bool {
 	h, _ := r.history.Unpack() // this package has packed it
-	if len(h.Attempts) == 0 {
+	// The delivery count leaves out snoozes.
+	attempts := slices.DeleteFunc(h.Attempts, func(a queuewire.Attempt) bool { return a.Outcome == queuewire.OutcomeSnoozed })
+	i := len(attempts) - 1 - int(r.deliveries-delivery)
+	if delivery <= 0 || i < 0 {
 		return false
 	}
-	last := h.Attempts[len(h.Attempts)-1].Outcome
-	return last == queuewire.OutcomeFailed || last == queuewire.OutcomeInterrupted
+	a := &attempts[i]
+	return a.Outcome == queuewire.OutcomeFailed || a.Outcome == queuewire.OutcomeInterrupted && a.Error.Message != lockExpiredText
 }
 
 // fewDeadLetters is how many records may wait for their dead letters before the histories of further ones are abridged too.

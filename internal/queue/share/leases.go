@@ -40,7 +40,7 @@ func (p *Partition) Holds(now time.Time, member string, offset int64) bool {
 // Terms are the stricter and the looser rules that a lease may ask for. With the zero value, all that
 // counts is whether it has the lock.
 type Terms struct {
-	// Deliveries is the delivery count that the caller has seen.
+	// Deliveries is the delivery count that the caller has seen, or 0 if it does not know that.
 	Deliveries int16
 	// Exact makes the lease count only for that delivery, because a lease whose name is used again may have a later one.
 	// It also limits a lock to queuewire.MaxLock after the delivery, unless a new leader does not know that time.
@@ -118,13 +118,13 @@ func (p *Partition) acceptsLate(r *run, offset int64, v Verdict, terms Terms) bo
 	switch {
 	case v == Ack && p.isOnlyProlonged(r, offset): // nobody else has it any more
 		return true
-	case r.status != Available || r.deliveries < terms.Deliveries:
+	case r.status != Available || r.deliveries < max(terms.Deliveries, 1):
 		return false
 	case r.reason == queuewire.RanTooLong: // the same answer was refused while it had the lock
 		return false
 	case p.order != nil: // a later record with its key may have been seen as the first
 		return false
-	case !terms.Exact && r.deliveries == terms.Deliveries && r.wasNacked(): // an ack after a nack must not cancel the retry
+	case !terms.Exact && r.wasNacked(terms.Deliveries): // an ack after a nack must not cancel the retry
 		return false
 	case v == Ack:
 		return true

@@ -5,11 +5,10 @@ import "time"
 // Snoozed returns how many of the records that are held back were snoozed.
 func (p *Partition) Snoozed() int64 { return p.snoozed }
 
-// EndWaits makes the records ready that are snoozed, cut off or wait for a retry. The delays that producers and operators
+// EndWaits makes the records ready that are snoozed or wait for a retry. The delays that producers and operators
 // have chosen stay. For records that are paged out this is not stored, because they may be millions.
 func (p *Partition) EndWaits(now time.Time) {
 	p.Tick(now)
-	p.unlockCutOff()
 	waits := func(deliveries int16, c Cause) bool {
 		return c&onHold == 0 && (c.IsSnoozed() || deliveries > 0 && !c.isRescheduled())
 	}

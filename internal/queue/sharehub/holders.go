@@ -37,9 +37,7 @@ func (p *Partition) SettleHeld(ctx context.Context, member string, acks []share.
 		renewal := verdict.Extends()
 		a.Options.Deaf = true
 		for offset, last := a.First, a.Last; offset <= last; offset++ {
-			// A holder does not know which delivery it has, but there must have been one.
-			terms := share.Terms{Deliveries: 1, Late: verdict == share.Ack}
-			has := p.mu.share.Stand(now, member, offset, verdict, &a.Options, terms).HasLock()
+			has := p.mu.share.Stand(now, member, offset, verdict, &a.Options, share.Terms{Late: verdict == share.Ack}).HasLock()
 			switch n := len(held) - 1; {
 			case renewal && !has:
 				lost = append(lost, offset)

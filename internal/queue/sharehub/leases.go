@@ -101,9 +101,12 @@ func (p *Partition) ReturnLease(ctx context.Context, member string) error {
 	})
 }
 
-// EndWaits makes the records ready that are snoozed, cut off or wait for a retry.
-func (p *Partition) EndWaits(ctx context.Context) error {
+// EndWaits makes the records ready that are snoozed or wait for a retry, and with cutOff also those that are cut off.
+func (p *Partition) EndWaits(ctx context.Context, cutOff bool) error {
 	return p.changeDurably(ctx, func(s *share.Partition, _ any) (done bool) {
+		if cutOff {
+			s.UnlockCutOff(p.hub.now())
+		}
 		s.EndWaits(p.hub.now())
 		return true
 	})

@@ -60,6 +60,34 @@ func TestAckAfterAnotherVerdictChangesNothing(t *testing.T) {
 			s.settle(1, c.verb, j, c.fields, http.StatusOK)
 			s.wantLeaseEnded("ack", j)
 		}
+		first := s.take(1, "wait=5s", 1)[0]
+		s.settle(1, "nack", first, "", http.StatusOK)
+		s.take(1, "wait=5s&visibility=1s", 1)
+		s.Pass(2 * time.Second)
+		s.wantLeaseEnded("ack", first)
 		s.take(1, "wait=5s", 1)
+	})
+}
+
+func TestLateAckCountsDuringAShutdown(t *testing.T) {
+	withAPI(t, 1, `{}`, func(s *apiRig) {
+		s.publish(1, "", "job")
+		j := s.take(1, "wait=5s", 1)[0]
+		s.settle(1, "extend", j, `,"shutting_down":true,"visibility":"1s"`, http.StatusOK)
+		s.Pass(2 * time.Second)
+		s.settle(1, "ack", j, "", http.StatusOK)
+		s.take(1, "wait=2s", 0)
+	})
+}
+
+// The ack and the take of one request run at the same time, so the take often locks the job first.
+func TestLateAckBeatsTheTakeThatCarriesIt(t *testing.T) {
+	withAPI(t, 3, `{"backoff":"0s"}`, func(s *apiRig) {
+		for range 20 {
+			if got := s.ackAndTake("", s.expired(), http.StatusOK).Messages; len(got) > 0 {
+				t.Fatalf("the job is delivered again: %+v", got)
+			}
+		}
+		s.take(1, "wait=2s", 0)
 	})
 }

@@ -72,7 +72,7 @@ func TestCutOffJobsGiveUpTheirSlotsAndKeepTheirKeys(t *testing.T) {
 				explained := slices.ContainsFunc(s.Advice, func(line string) bool {
 					return strings.Contains(line, "2 jobs were cut off") && strings.Contains(line, "fanfold queue resume jobs")
 				})
-				if s.CutOff == nil || *s.CutOff != 2 || !explained {
+				if s.CutOff == nil || *s.CutOff != 2 || !explained || !strings.Contains(s.Status(), "requests cut off") {
 					t.Errorf("the queue has %v cut-off jobs, and the advice %q", s.CutOff, s.Advice)
 				}
 				r.Pass(time.Until(timeoutEnds))
@@ -84,12 +84,24 @@ func TestCutOffJobsGiveUpTheirSlotsAndKeepTheirKeys(t *testing.T) {
 	}
 }
 
+func (r *pushRig) wantResumeToSay(text string) {
+	r.T.Helper()
+	if notes := r.put(`"configs":{"fanfold.paused":"false"}`).Notes; !strings.Contains(strings.Join(notes, "; "), text) {
+		r.T.Errorf("the resume reports %q, want %q", notes, text)
+	}
+}
+
 func TestResumeEndsTheWaitOfCutOffJobs(t *testing.T) {
 	withPush(t, 3, `,"concurrency":2,"order_by_key":true,"backoff":"10m"`, func(r *pushRig) {
 		r.fillSlots()
 		r.crashPusher()
+		r.wantResumeToSay("nothing changes for 2 locked jobs")
+		r.setPaused(true)
 		r.Pass(30 * time.Second)
-		r.setPaused(false)
+		r.wantResumeToSay("the wait for the push timeout continues")
+		r.Pass(3 * time.Second)
+		r.wantRequests("after the end of the pause", map[string]int{"slow a": 1, "slow b": 1, "next": 0})
+		r.wantResumeToSay("the wait has ended for 2 jobs")
 		r.Pass(3 * time.Second)
 		r.wantRequests("after the resume", map[string]int{"slow a": 2, "slow b": 2, "next": 2})
 		if s := r.describe(); s.CutOff != nil || len(s.Advice) > 0 {

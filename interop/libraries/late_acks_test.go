@@ -7,8 +7,9 @@ import (
 )
 
 // block starts the only worker, and returns when its handler has blocked it until the job's lock has expired.
-func (s *stage) block(concurrency int) *proctest.Process {
-	s.create(settings{"visibility": "3s"})
+func (s *stage) block(concurrency int, with settings) *proctest.Process {
+	with["visibility"] = "3s"
+	s.create(with)
 	s.put(Task{Name: "report", Do: Block, Gate: s.gate("block")})
 	w := s.work(concurrency)
 	s.awaitLines(w, "start report", 1)
@@ -26,7 +27,7 @@ func (s *stage) succeedsOnce(w *proctest.Process) {
 
 // The handler returns as soon as it stops blocking, so its ack races with the worker's next take.
 func blockedJob(s *stage) {
-	w := s.block(1)
+	w := s.block(1, settings{})
 	s.open("block-end")
 	s.open("block")
 	s.succeedsOnce(w)
@@ -34,18 +35,28 @@ func blockedJob(s *stage) {
 
 // The broker refuses an extension before the handler returns.
 func blockedJobStopped(s *stage) {
-	w := s.block(1)
+	w := s.block(1, settings{})
 	s.open("block")
 	await(s.T, "the stop", func() bool { return strings.Contains(w.Stderr(), "must stop") })
 	s.open("block-end")
 	s.succeedsOnce(w)
 }
 
-// A free handler of the same worker gets the redelivery, so the broker refuses the late ack.
+// A free handler of the same worker gets the redelivery, so the broker accepts the late ack only after its return.
 func blockedJobRedelivered(s *stage) {
-	w := s.block(4)
+	w := s.block(4, settings{})
 	s.open("block")
 	s.awaitDepth(depth{locked: 1})
 	s.open("block-end")
 	s.succeedsOnce(w)
+}
+
+// With order by key the broker refuses late acks, so the job runs again.
+func blockedJobInOrder(s *stage) {
+	w := s.block(1, settings{"order_by_key": true})
+	s.open("block-end")
+	s.open("block")
+	s.awaitDepth(depth{})
+	s.stop(w)
+	s.equal("starts", len(lines(w, "start report")), "2")
 }

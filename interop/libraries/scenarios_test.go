@@ -51,6 +51,7 @@ var scenarios = []struct {
 	{name: "blocked-job", libraries: allHandlers[1:], run: blockedJob},
 	{name: "blocked-job-stopped", libraries: overHTTP, run: blockedJobStopped},
 	{name: "blocked-job-redelivered", libraries: overHTTP, run: blockedJobRedelivered},
+	{name: "blocked-job-in-order", libraries: overHTTP, run: blockedJobInOrder},
 	{name: "lost-take", libraries: overHTTP, run: lostTake},
 	{name: "cancelled-job", libraries: allHandlers, run: cancelledJob},
 	{name: "deleted-queue", libraries: all, run: deletedQueue},

@@ -121,6 +121,37 @@ class AttemptsTest(FakeNodes):
                 self.assertEqual(self.first("nack")["error"]["type"], "SystemExit")
                 self.assertNotIn("interrupted", self.first("nack"))
 
+    def test_an_exit_leaves_other_subscriptions_running_if_the_main_thread_has_none(self):
+        def leave(_):
+            raise SystemExit
+
+        other = Broker(self)
+        other.work(lambda _: None)
+        soon(lambda: other.of("take"))
+        leaving = Broker(self, taken(job("a")))
+        leaving.work(leave)
+        soon(lambda: leaving.of("nack"))
+        leaving.close()
+        other.takes.append(taken(job("b")))
+        soon(other.acked)
+
+    def test_an_error_is_logged_as_a_failure_or_as_an_interruption(self):
+        def fail(delivery):
+            if delivery.name == "b":
+                broker.stop.set()
+            raise OSError("out of paper")
+
+        broker = Broker(self, taken(job("a")))
+        with self.assertLogs("fanfold") as logs:
+            broker.work(fail)
+            soon(lambda: broker.of("nack"))
+            broker.takes.append(taken(job("b")))
+            soon(lambda: sum("out of paper" in line for line in logs.output) == 2)
+        self.assertEqual(
+            [record.getMessage().partition(" at delivery")[0] for record in logs.records if record.exc_info],
+            ["job a has failed", "job b is interrupted by the shutdown"],
+        )
+
     def test_a_long_stack_trace_keeps_the_frame_of_the_handler_and_an_unreadable_reason_is_no_obstacle(self):
         class Unreadable(Exception):
             def __str__(self):

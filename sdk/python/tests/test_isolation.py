@@ -1,6 +1,7 @@
 """The limit on the pause for marked jobs."""
 
 import threading
+import time
 from unittest.mock import patch
 
 from fakes import LIMIT, Broker, FakeNodes, job, marked, problem, soon, taken
@@ -56,6 +57,41 @@ class PauseTest(FakeNodes):
                 self.release.set()
                 broker.close()
                 self.assertEqual((broker.acked(), self.events[-1]), (["b", "long"], "stopped False"))
+
+    def test_other_jobs_start_once_the_broker_has_confirmed_the_result(self):
+        def respond(call):
+            if call["action"] == "ack":
+                time.sleep(0.2)  # the next job must not overtake this
+                self.events.append("confirmed")
+
+        broker = Broker(self, taken(marked("a")), taken(job("b")), respond=respond)
+        self.work(broker)
+        soon(lambda: "run b" in self.events)
+        self.assertEqual(self.events[:2], ["run a", "confirmed"])
+
+    @patch("fanfold._worker.CONFIRM_WITHIN", 0.1)
+    def test_the_pause_ends_if_the_broker_does_not_confirm_the_start(self):
+        def respond(call):
+            return "a" in call.get("receipts", ()) and "b" not in broker.acked() and problem(503, "unavailable")
+
+        broker = Broker(self, taken(marked("a")), taken(job("b")), respond=respond)
+        self.work(broker)
+        soon(broker.acked)
+        self.assertEqual((self.events, set(broker.given_back())), (["run b"], {"a"}))
+
+    @patch("fanfold._leases.FAILOVER", 0)
+    def test_the_pause_ends_when_the_lease_is_lost_or_in_doubt(self):
+        for error in (problem(409, "lease_ended"), problem(503, "unavailable")):
+            with self.subTest(error["code"]):
+                self.setUp()
+
+                def respond(call, error=error):
+                    return call["action"] == "extend" and not call.get("alone") and error
+
+                broker = Broker(self, taken(marked("long", visibility_ms=3000)), taken(job("b")), respond=respond)
+                self.work(broker, concurrency=2)
+                soon(broker.acked)
+                self.assertEqual(self.events, ["run long", "run b"])
 
     def test_marked_jobs_share_one_pause_in_one_take_or_in_several(self):
         a, b, c, d = (marked(f"long {name}", isolation_wait_ms=SHORT_MS) for name in "abcd")

@@ -1,6 +1,7 @@
 """Handlers that succeed after their lease has ended."""
 
 import threading
+import time
 from unittest.mock import patch
 
 from fakes import LIMIT, Broker, FakeNodes, job, marked, problem, refusing, soon, taken
@@ -56,30 +57,66 @@ class LateAckTest(FakeNodes):
 
         self.assertEqual(self.answers_after("lease_ended", handle), (["a"], 0))
 
-    def test_a_redelivery_that_waits_for_the_handler_is_acked_and_does_not_run(self):
+    def test_a_return_after_a_seen_stop_is_logged(self):
+        with self.assertLogs("fanfold") as logs:
+            self.answers_after("lease_ended", lambda delivery: delivery.stopped.wait(LIMIT))
+            soon(lambda: any("job a is not acknowledged" in line for line in logs.output))
+
+    def test_a_redelivery_that_waits_for_a_success_goes_back_before_the_earlier_ack_is_repeated(self):
         for again in (job, marked):
-            started = []
+            with self.subTest(again.__name__):
+                self.check_waiting_redelivery(again("a2", job="a", deliveries=2))
 
-            def handle(delivery, started=started):
-                started.append(delivery.deliveries)
-                await_stop_unseen(delivery)
+    def check_waiting_redelivery(self, redelivery):
+        started = []
+        events = []
+        refuse = refusing_acks_of("a", "lease_ended")
 
-            broker = Broker(self, taken(job("a")), taken(again("a2", job="a", deliveries=2)))
-            broker.work(handle, concurrency=4)
-            soon(lambda broker=broker: "a2" in broker.acked())
-            self.assertEqual(started, [1])
+        def respond(call):
+            if call["action"] == "take":
+                events.append("take")
+                time.sleep(0.1)  # in place of a long poll, which would get a job that goes back
+                events.append("take ends")
+            elif call.get("not_started"):
+                events.append("give back")
+            elif "give back" in events and call["action"] == "ack":
+                events.append(f"ack {call['receipts']}")
+            return "give back" not in events and refuse(call)
 
-    def test_a_redelivery_after_a_refused_ack_runs_only_after_a_stop_or_a_rewind(self):
-        for code, deliveries, want in (
-            ("lease_ended", 2, [1]),
-            ("ran_too_long", 2, [1, 2]),
-            ("lease_ended", 1, [1, 1]),
-        ):
-            with self.subTest(code=code, deliveries=deliveries), self.assertLogs("fanfold") as logs:
+        def handle(delivery):
+            started.append(delivery.deliveries)
+            await_stop_unseen(delivery)
+            soon(lambda: len(broker.of("take")) > 2)
+
+        broker = Broker(self, taken(job("a")), taken(redelivery), respond=respond)
+        broker.work(handle, concurrency=4)
+        soon(lambda: "give back" in events and "take" in events[events.index("give back") :])
+        broker.close()
+        at = events.index("give back")
+        self.assertEqual(list(dict.fromkeys(events[at - 1 :]))[:4], ["take ends", "give back", "ack ['a']", "take"])
+        self.assertEqual((started, set(broker.acked())), ([1], {"a"}))
+
+    def test_a_job_with_the_name_of_a_success_runs_if_the_broker_refuses_the_earlier_ack(self):
+        for code, given_back in (("lease_ended", ["a2"]), ("ran_too_long", [])):
+            with self.subTest(code), self.assertLogs("fanfold") as logs:
                 started = []
                 broker = Broker(self, taken(job("a")), respond=refusing_acks_of("a", code))
                 broker.work(lambda delivery, started=started: started.append(delivery.deliveries))
                 soon(lambda logs=logs: any("is refused" in line for line in logs.output))
-                broker.takes.append(taken(job("a2", job="a", deliveries=deliveries)))
-                soon(lambda broker=broker: "a2" in broker.acked())
-                self.assertEqual(started, want)
+                broker.takes += [taken(job(receipt, job="a", deliveries=2)) for receipt in (*given_back, "a3")]
+                soon(lambda broker=broker: "a3" in broker.acked())
+                self.assertEqual((started, broker.given_back()), ([1, 2], given_back))
+                self.assertNotIn("a2", broker.acked())
+
+    def test_a_marked_redelivery_that_waits_for_a_failure_goes_back(self):
+        started = []
+
+        def fail(delivery):
+            started.append(delivery.deliveries)
+            await_stop_unseen(delivery)
+            raise OSError
+
+        broker = Broker(self, taken(job("a")), taken(marked("a2", job="a", deliveries=2)))
+        broker.work(fail, concurrency=4)
+        soon(lambda: broker.given_back() or len(started) > 1)
+        self.assertEqual((started, broker.given_back()), ([1], ["a2"]))

@@ -7,8 +7,8 @@
 // too little of that pause loses nothing: if it crashes the process, it has a longer limit in a new process.
 import { until } from "./timers.js";
 
-/** How long a marked job waits for the broker to confirm the results of the jobs before it. */
-const CONFIRM_WITHIN_MS = 3000;
+/** How long a paused process waits for the broker to confirm a result, or a marked job's start. */
+export const CONFIRM_WITHIN_MS = 5000;
 /** A marked job that arrives this soon after the end of another one shares its pause. */
 const FOLLOW_WITHIN_MS = 1000;
 

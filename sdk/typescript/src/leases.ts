@@ -47,6 +47,8 @@ export class Lease {
   /** Extensions since the last confirmed one. */
   attempts = 0;
   verdict: Verdict | undefined;
+  /** The text of the handler's error. It is logged once the verdict is final. */
+  failure: string | undefined;
   /** Why a broker or a shutdown has ended the job. */
   ended: FanfoldError | undefined;
   /** When the handler was told to stop. */
@@ -59,6 +61,8 @@ export class Lease {
   report: Report | undefined;
   /** The broker has taken the job away, so it would refuse any answer but an ack. */
   lost = false;
+  /** It only carries the receipt of an earlier success. */
+  repeatsAck = false;
   #signalRead = false;
   /** Each job has its own, so that the listeners of a handler go away with the job. Most jobs never need one. */
   #shutdown: AbortController | undefined;
@@ -102,6 +106,11 @@ export class Lease {
     return this.ended?.code === "lease_ended" && !this.ranTooLong && !this.stopSeen;
   }
 
+  /** Whether the broker has ended the lease, or has not extended it in time. */
+  get mayBeLost(): boolean {
+    return (this.controller.signal.reason as FanfoldError | undefined)?.code === "lease_ended";
+  }
+
   /** An outage only aborts the signal. A handler that never read it does all its work, so the broker gets its result. */
   get stopped(): FanfoldError | undefined {
     return this.ended ?? (this.#signalRead ? this.controller.signal.reason : undefined);
@@ -129,7 +138,7 @@ export class Leases {
   /** Failures that wait for a possible shutdown, oldest first, each with the end of its wait. */
   readonly #heldBack = new Map<Lease, number>();
   /** The jobs that have succeeded without a confirmed ack, by name and oldest first. */
-  readonly #successes = new Map<string, { at: number; deliveries: number }>();
+  readonly #successes = new Map<string, { at: number; receipt: string }>();
   #shuttingDown = false;
   #openFailures = 0;
   /** So many answers wait that the worker must take no more jobs. */
@@ -166,7 +175,7 @@ export class Leases {
     lease.verdict = hasNewFields && !lease.outcomes ? { ...verdict, error: undefined, interrupted: undefined } : verdict;
     if (verdict === ACK) {
       this.#successes.delete(lease.taken.job);
-      this.#successes.set(lease.taken.job, { at: performance.now(), deliveries: lease.taken.deliveries });
+      this.#successes.set(lease.taken.job, { at: performance.now(), receipt: lease.taken.receipt });
     }
     this.#enqueue(lease);
   }
@@ -195,17 +204,30 @@ export class Leases {
   }
 
   #enqueue(lease: Lease): void {
+    if (lease.failure !== undefined) {
+      const outcome = lease.verdict?.interrupted ? "is interrupted by the shutdown" : "has failed";
+      this.transport.warn(`job ${lease.taken.job} ${outcome} at delivery ${lease.taken.deliveries}: ${lease.failure}`);
+    }
     if (lease.lost && lease.verdict !== ACK) this.held.delete(lease);
     else this.#unsent.push(lease);
   }
 
-  /** Whether an earlier delivery of the job has succeeded in this worker, and its ack has not counted. */
-  hasSucceeded({ taken }: Lease): boolean {
-    const success = this.#successes.get(taken.job);
-    if (!success) return false;
-    this.#successes.delete(taken.job);
-    // A rewind resets the delivery count, and its jobs must run again.
-    return taken.deliveries > success.deliveries && performance.now() - success.at < LATE_ACK_WITHIN_MS;
+  /** Returns the receipt of a job with this name that has succeeded without a confirmed ack, and forgets it. */
+  popSuccess(name: string): string | undefined {
+    this.#forgetOldSuccesses();
+    const success = this.#successes.get(name);
+    this.#successes.delete(name);
+    return success?.receipt;
+  }
+
+  /** Sends the ack of an earlier delivery again. If the broker refuses it, the success stays forgotten. */
+  repeatAck(redelivery: Lease, receipt: string): Lease {
+    const lease = this.add({ ...redelivery.taken, receipt }, -Infinity, redelivery.outcomes);
+    lease.extendAt = Infinity;
+    lease.verdict = ACK;
+    lease.repeatsAck = true;
+    this.#enqueue(lease);
+    return lease;
   }
 
   #forgetOldSuccesses(): void {
@@ -228,7 +250,8 @@ export class Leases {
   }
 
   flush(): void {
-    for (const leases of requestsOf(this.#unsent.splice(0), (lease) => JSON.stringify(lease.verdict))) {
+    // A repeated ack may have an invalid receipt, which fails its whole request.
+    for (const leases of requestsOf(this.#unsent.splice(0), (lease) => JSON.stringify([lease.verdict, lease.repeatsAck]))) {
       if (leases[0]?.verdict === ACK) void this.deliver(leases, false);
       else if (this.#openFailures < MAX_OPEN_FAILURES) void this.#deliverFailure(leases);
       else this.#unsent.push(...leases);
@@ -267,7 +290,7 @@ export class Leases {
   settled(lease: Lease, error: FanfoldError | undefined, repeated: boolean): void {
     if (!this.held.delete(lease)) return;
     if (error && !FINAL_STOPS.includes(error.code)) this.#forgetOldSuccesses();
-    else if (lease.verdict === ACK) this.#successes.delete(lease.taken.job);
+    else if (this.#successes.get(lease.taken.job)?.receipt === lease.taken.receipt) this.#successes.delete(lease.taken.job);
     // A job that has not started cannot run twice, and an abandon may already have returned it.
     if (!error || lease.stopped || lease.verdict === NOT_STARTED) return;
     const doubt = repeated ? ", but an earlier attempt may have counted" : "";

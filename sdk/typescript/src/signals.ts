@@ -5,14 +5,13 @@ const ECHO_MS = 1000;
 const workers = new Set<(cause: string) => void>();
 let received: NodeJS.Signals | undefined;
 let echoing = false;
-/** How many listeners the first signal had. */
+/** How many listeners were left after the first signal. Those of `process.once` are gone by then. */
 let listeners = 0;
 /** The signal with which the program wants to end, once the workers have ended. */
 let deferred: NodeJS.Signals | undefined;
 
-/** This listener comes first, so that it also counts those that `process.once` removes. */
 function listen(): void {
-  for (const name of SIGNALS) process.prependListener(name, onSignal);
+  for (const name of SIGNALS) process.on(name, onSignal);
 }
 
 function unlisten(): void {
@@ -41,7 +40,7 @@ function onSignal(name: NodeJS.Signals): void {
   }
   if (echoing) return;
   if (received) return raise(name);
-  listeners = process.listenerCount(name);
+  process.nextTick(() => (listeners = process.listenerCount(name)));
   received = name;
   echoing = true;
   const endEcho = () => {

@@ -20,8 +20,8 @@ const ALERT_FOR_MS = 10_000;
 const ALERT_MIN_LATE_MS = 100;
 /** How long a worker stays more patient after an abandoned take has returned jobs after all. */
 const SLOW_FOR_MS = 60_000;
-/** How long a shutdown waits for an open take before it abandons the take. */
-const OPEN_TAKE_MS = POLL_MS + 1000;
+/** How long a worker waits for an open take to end. A shutdown then abandons the take. */
+export const OPEN_TAKE_MS = POLL_MS + 1000;
 
 interface TakeResponse {
   messages: Taken[];
@@ -101,6 +101,10 @@ export class Takes {
       throw brokerTooOld();
     }
     return this.#leasesOf(response, sentAt);
+  }
+
+  hasOpenTake(): boolean {
+    return this.#awaited.size > 0;
   }
 
   /** For a shutdown: waits briefly for the open takes, abandons them if necessary, and waits briefly for all abandons. */

@@ -3,11 +3,11 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf, traceOf } from "./errors.js";
 import { orElse, UNREADABLE } from "./causes.js";
-import { Turn, isIsolating, participants, type Participant } from "./isolation.js";
+import { CONFIRM_WITHIN_MS, Turn, isIsolating, participants, type Participant } from "./isolation.js";
 import { ACK, Delivery, NOT_STARTED, Snooze, choosesVerdict, revive, verdictAfterStop, verdictOf, type Decode, type Job } from "./job.js";
-import { LATE_ACK_WITHIN_MS, Leases, type Lease } from "./leases.js";
+import { FIRST_ANSWER_MS, LATE_ACK_WITHIN_MS, Leases, type Lease } from "./leases.js";
 import type { BatchMiddleware, Middleware } from "./middleware.js";
-import { Takes } from "./takes.js";
+import { OPEN_TAKE_MS, Takes } from "./takes.js";
 import { backoff, until } from "./timers.js";
 import type { Transport } from "./transport.js";
 import { MAX_BATCH, chunks, queuePath } from "./wire.js";
@@ -74,6 +74,8 @@ export class Worker<T> implements Participant {
   /** The calls that wait for other handlers. Each has reserved a handler. */
   readonly #waiting = new Set<Lease[]>();
   readonly #shutdownReason = new FanfoldError("shutdown", "the worker shuts down");
+  /** The worker takes no jobs while it repeats an ack. */
+  #repeatedAcks = 0;
   #lastAttempt: Lease | undefined;
   #lastAttemptGivenBack = false;
   /** Jobs that needed a handler each, and went back. They are taken again one per handler, or most would go back again. */
@@ -153,12 +155,16 @@ export class Worker<T> implements Participant {
       clearInterval(watch);
       this.#beginShutdown(); // a take may have failed for good
       await this.#endHandlers();
-      await Promise.all([this.#takes.finish(), until(() => !taking && this.#leases.held.size === 0, SETTLE_WITHIN_MS)]);
+      await Promise.all([this.#takes.finish(), until(() => !taking && this.#isSettled(), SETTLE_WITHIN_MS)]);
       this.#takes.close();
       this.#leases.close();
       participants.delete(this);
     }
     if (this.#failure) throw this.#failure;
+  }
+
+  #isSettled(): boolean {
+    return this.#leases.held.size === 0 && this.#repeatedAcks === 0;
   }
 
   #giveUp(error: Error): void {
@@ -214,7 +220,7 @@ export class Worker<T> implements Participant {
       await nextTurn(); // handlers that end together share a take
       if (this.#stopping) return;
       const free = this.#freeHandlers();
-      if (free <= 0) {
+      if (free <= 0 || this.#repeatedAcks > 0) {
         this.#leases.flush();
         await new Promise<void>((resolve) => (this.#onFree = resolve));
         continue;
@@ -278,15 +284,14 @@ export class Worker<T> implements Participant {
       const hanging = earlier.filter((other) => other.ranTooLong).length;
       // Any job of a batch may be the one that hangs, so each is retried alone before it is blamed.
       const hangsAlone = earlier.some((other) => other.ranTooLong && !other.batched);
-      if (this.#leases.hasSucceeded(lease)) {
-        this.#ackRedelivery(lease);
-      } else if (hangsAlone && 2 * hanging >= this.#concurrency) {
+      if (this.#settleEarlierSuccess(lease)) continue;
+      if (hangsAlone && 2 * hanging >= this.#concurrency) {
         // One job must not take all handlers away from the others.
         const message = `earlier attempts of this job still hang in ${hanging} of this worker's ${this.#concurrency} handlers`;
         this.transport.warn(`job ${lease.taken.job} has failed at delivery ${lease.taken.deliveries}: ${message}`);
         this.#leases.answer(lease, verdictOf(new FanfoldError("stuck", message), undefined));
       } else if (lease.taken.run_alone && this.#mustWait([lease])) {
-        // The job was marked because this process was blocked. It has not crashed, so it needs no pause.
+        // The job only waits for its earlier attempt, which needs no pause. The report starts its running time.
         this.#leases.report(lease, "started");
         singles.push([lease]);
       } else if (lease.taken.run_alone) {
@@ -310,10 +315,29 @@ export class Worker<T> implements Participant {
     return [...singles, ...chunks(fresh, this.#batchSize), ...chunks(repeated, this.#batchSize)];
   }
 
-  /** The broker refuses a late ack while the job is held again, even if this same worker holds it. */
-  #ackRedelivery(lease: Lease): void {
-    this.transport.warn(`job ${lease.taken.job} has already succeeded in this worker, so its redelivery is acknowledged`);
-    this.#leases.answer(lease, ACK);
+  /** Returns whether the job goes back, because a job of its name has succeeded without a confirmed ack. */
+  #settleEarlierSuccess(lease: Lease): boolean {
+    const receipt = this.#leases.popSuccess(lease.taken.job);
+    if (receipt === undefined) return false;
+    this.transport.warn(`job ${lease.taken.job} may have succeeded in this worker already, so the earlier ack is sent again`);
+    void this.#repeatAck(lease, receipt);
+    return true;
+  }
+
+  /**
+   * Acks with the earlier receipt, from which the broker can tell whether the redelivery is the same job.
+   * After a restore or a rewind, or in a recreated topic, a job that has not run can have the same name.
+   * The broker refuses a late ack while anyone holds the job, so no take of this worker may be open meanwhile.
+   */
+  async #repeatAck(redelivery: Lease, receipt: string): Promise<void> {
+    this.#repeatedAcks++;
+    await until(() => !this.#takes.hasOpenTake(), OPEN_TAKE_MS);
+    this.#giveBack([redelivery]);
+    await until(() => !this.#leases.held.has(redelivery), FIRST_ANSWER_MS);
+    const ack = this.#leases.repeatAck(redelivery, receipt);
+    await until(() => !this.#leases.held.has(ack), FIRST_ANSWER_MS);
+    this.#repeatedAcks--;
+    this.#onFree();
   }
 
   #giveBack(leases: Lease[]): void {
@@ -332,22 +356,18 @@ export class Worker<T> implements Participant {
 
   async #runAfterEarlierAttempts(call: Lease[]): Promise<void> {
     const cancelled = () => this.#stopping || isIsolating() || call.some((lease) => lease.controller.signal.aborted);
-    const earlier = call.flatMap((lease) => this.#earlierAttempts(lease));
     this.#waiting.add(call);
     await until(() => cancelled() || !this.#mustWait(call), Infinity);
     this.#waiting.delete(call);
-    const succeeded = new Set(earlier.filter((other) => other.verdict === ACK).map((other) => other.taken.job));
-    for (const lease of call) {
-      if (succeeded.has(lease.taken.job) && !lease.controller.signal.aborted) this.#ackRedelivery(lease);
-    }
-    const open = call.filter((lease) => !lease.verdict);
-    if (open.length > 0 && !cancelled() && !this.#mustWait(open)) return this.#launch(open);
-    for (const lease of call.filter((waiting) => waiting.ranTooLong)) {
+    const open = call.filter((lease) => !this.#settleEarlierSuccess(lease));
+    // A marked job goes back, so that it runs alone at its next delivery. Otherwise its failures would never count.
+    if (open[0] && !open[0].taken.run_alone && !cancelled() && !this.#mustWait(open)) return this.#launch(open);
+    for (const lease of open.filter((waiting) => waiting.ranTooLong)) {
       // The earlier handler has outlasted the maximum running time too. That counts, or the job would wait forever.
       for (const other of this.#earlierAttempts(lease)) other.ranTooLong = true;
       this.#leases.answer(lease, verdictAfterStop(lease.stopped!));
     }
-    this.#giveBack(call);
+    this.#giveBack(open);
     this.#onFree();
   }
 
@@ -373,17 +393,35 @@ export class Worker<T> implements Participant {
 
   /** Returns when other jobs may start. */
   async #runAlone(lease: Lease, turn: Turn, cancelled: () => boolean): Promise<void> {
-    const call = [lease];
     this.#leases.report(lease, "alone");
-    await until(() => cancelled() || !lease.report, Infinity);
-    if (cancelled()) return this.#giveBack(call);
+    await until(() => cancelled() || !lease.report, CONFIRM_WITHIN_MS);
+    if (cancelled() || lease.report) {
+      // The broker may have the report, so the job must not start beside others.
+      lease.report = undefined;
+      this.#giveBack([lease]);
+    } else {
+      await this.#handleAlone(lease, turn);
+    }
+    if (!lease.verdict) return;
+    // Until the broker has the result, a crash by the next job would count against this one.
+    this.#leases.flush();
+    await until(() => !this.#leases.held.has(lease), CONFIRM_WITHIN_MS);
+    this.markedEndedAt = performance.now();
+  }
+
+  /** Returns when the handler has ended, or when the job is no longer alone. */
+  async #handleAlone(lease: Lease, turn: Turn): Promise<void> {
+    const call = [lease];
     this.#launch(call);
     const hasEnded = () => !this.#calls.has(call) || this.#ignoresStop(lease);
-    await until(() => hasEnded() || turn.isOver(), Infinity);
+    await until(() => hasEnded() || lease.mayBeLost || turn.isOver(), Infinity);
+    if (!hasEnded() && !lease.lost) {
+      this.#leases.report(lease, "notAlone"); // a lease that is only in doubt may survive the outage
+      await until(() => hasEnded() || lease.mayBeLost || !lease.report, Infinity);
+    }
     if (hasEnded()) return;
-    this.transport.warn(`the pause for job ${lease.taken.job} has reached its limit; it continues beside other jobs`);
-    this.#leases.report(lease, "notAlone");
-    await until(() => hasEnded() || !lease.report, Infinity);
+    const why = turn.isOver() ? "has reached its limit" : "has ended with its lease";
+    this.transport.warn(`the pause for job ${lease.taken.job} ${why}; it continues beside other jobs`);
   }
 
   #launch(call: Lease[]): void {
@@ -445,7 +483,7 @@ export class Worker<T> implements Participant {
       const hasFailed = failed instanceof Map && failed.has(job);
       if (lease.mayAckLate && !hasFailed && !sawStop) this.#leases.answer(lease, ACK);
       // A handler that was told to stop may return with half of its work done.
-      else if (lease.stopped) this.#leases.answer(lease, verdictAfterStop(lease.stopped, error));
+      else if (lease.stopped) this.#answerAfterStop(lease, lease.stopped, hasFailed, error);
       else if (hasFailed && (!sawStop || choosesVerdict(error))) this.#fail(lease, error, error);
       else if (sawStop) this.#leases.answer(lease, { action: "nack", reason: "another job of its batch was stopped", interrupted: true });
       else this.#leases.answer(lease, ACK);
@@ -453,14 +491,21 @@ export class Worker<T> implements Participant {
     if (mistake) this.#giveUp(mistake);
   }
 
+  #answerAfterStop(lease: Lease, stop: FanfoldError, hasFailed: boolean, error: unknown): void {
+    if (!hasFailed && stop.code === "lease_ended" && !lease.ranTooLong) {
+      this.transport.warn(`job ${lease.taken.job} is not acknowledged, because its handler has used job.signal and may have returned early`);
+    }
+    this.#leases.answer(lease, verdictAfterStop(stop, error));
+  }
+
   #fail(lease: Lease, error: unknown, traced: unknown): void {
+    if (!(error instanceof Snooze)) {
+      const brief = error !== traced || choosesVerdict(error);
+      lease.failure = orElse(() => (brief ? String(error) : traceOf(error)), UNREADABLE);
+    }
     // A job that itself ends the worker has failed, or it would end one worker after another without a limit.
     const isOrdinary = !choosesVerdict(error) && (this.#stopping || !(error instanceof BadHandler));
     if (isOrdinary) this.#leases.failUnlessShutdown(lease, verdictOf(error, traced));
     else this.#leases.answer(lease, verdictOf(error, traced));
-    if (error instanceof Snooze) return;
-    const brief = error !== traced || choosesVerdict(error);
-    const text = orElse(() => (brief ? String(error) : traceOf(error)), UNREADABLE);
-    this.transport.warn(`job ${lease.taken.job} has failed at delivery ${lease.taken.deliveries}: ${text}`);
   }
 }

@@ -167,6 +167,37 @@ test("a signal that comes twice lets the job finish, and stops a later worker to
   assert.deepEqual(receiptsOf(calls, "ack"), ["a"]);
 });
 
+test("a signal that comes twice does not end a cleanup that process.once has begun", limit, async (t) => {
+  const { urls, of } = await broker(t, []);
+  // The cleanup outlasts the time after which the library would pass on a signal that a framework has raised again.
+  const program = `
+    process.once("SIGTERM", () => {
+      process.kill(process.pid, "SIGTERM");
+      setTimeout(() => process.exit(7), 3500);
+    });
+    new (require("./dist/cjs/index.js").Fanfold)({ urls: ${JSON.stringify(urls)} }).subscribe("q", () => {});`;
+  const child = spawn(process.execPath, ["-e", program], { cwd: new URL("..", import.meta.url), stdio: "ignore" });
+  t.after(() => child.kill("SIGKILL"));
+  const exit = once(child, "exit");
+  await soon(() => of("take").length > 0);
+  child.kill("SIGTERM");
+  assert.deepEqual(await exit, [7, null]);
+});
+
+test("an error is logged as a failure or as an interruption", limit, async (t) => {
+  const takes = [taken(delivery("a"))];
+  const { queue, of, warnings } = await broker(t, takes);
+  const stop = new AbortController();
+  const done = queue.subscribe("q", ({ name }) => {
+    if (name === "b") setImmediate(() => stop.abort());
+    throw new Error("out of paper");
+  }, { signal: stop.signal });
+  await soon(() => of("nack").length > 0);
+  takes.push(taken(delivery("b")));
+  await done;
+  assert.deepEqual(warnings.flatMap((text) => /(job .*) at delivery 1: .*out of paper/.exec(text)?.[1] ?? []), ["job a has failed", "job b is interrupted by the shutdown"]);
+});
+
 for (const [state, cleanupMs, jobMs] of [["idle", 0, 0], ["busy", 0, 1500], ["busy, and has a slow cleanup,", 1200, 2500]]) {
   test(`a process that is ${state} ends when a framework raises the signal again`, limit, async (t) => {
     const { urls, acked, of } = await broker(t, jobMs > 0 ? [taken(delivery("a"))] : []);

@@ -1,6 +1,7 @@
 // The limit on the pause for marked jobs.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { broker, job, limit, marked, problem, soon, taken } from "./fake.js";
 
 const short = { isolation_wait_ms: 500 };
@@ -49,6 +50,38 @@ for (const refusal of [problem(400, "invalid"), problem(409, "conflict")]) {
   });
 }
 
+test("other jobs start once the broker has confirmed the result", limit, async (t) => {
+  const events = [];
+  const { queue } = await broker(t, [taken(marked("a")), taken(job("b"))], async (call) => {
+    if (call.action !== "ack") return;
+    await sleep(200); // the next job must not overtake this
+    events.push("confirmed");
+  });
+  work(queue, events, 1);
+  await soon(() => events.includes("run b"));
+  assert.deepEqual(events.slice(0, 2), ["run a", "confirmed"]);
+});
+
+test("the pause ends if the broker does not confirm the start", limit, async (t) => {
+  const events = [];
+  const { queue, acked, givenBack } = await broker(t, [taken(marked("a")), taken(job("b"))], (call) => call.alone && problem(503, "unavailable"));
+  work(queue, events, 1);
+  await soon(() => acked().length > 0);
+  assert.deepEqual([events, [...new Set(givenBack())]], [["run b"], ["a"]]);
+});
+
+for (const [state, error] of [["lost", problem(409, "lease_ended")], ["in doubt", problem(503, "unavailable")]]) {
+  test(`the pause ends when the lease is ${state}`, limit, async (t) => {
+    const events = [];
+    const takes = [taken(marked("long", { visibility_ms: 3000 })), taken(job("b"))];
+    const { queue, acked } = await broker(t, takes, (call) => call.action === "extend" && !call.alone && error);
+    const release = work(queue, events, 2);
+    await soon(() => acked().length > 0);
+    assert.deepEqual(events, ["run long", "run b"]);
+    release();
+  });
+}
+
 test("marked jobs share one pause, in one take or in several", limit, async (t) => {
   const events = [];
   const [a, b, c, d] = [..."abcd"].map((name) => marked(`long-${name}`, short));
@@ -78,6 +111,8 @@ test("a later marked job gets a pause of its own", limit, async (t) => {
   await soon(() => withdrawn().length > 0);
   release();
   await soon(() => acked().length > 0);
+  const takesBefore = of("take").length;
+  await soon(() => of("take").length > takesBefore); // the pause has ended
   const now = performance.now.bind(performance);
   t.mock.method(performance, "now", () => now() + 1000);
   takes.push(taken(marked("b", short)));

@@ -22,6 +22,7 @@ from ._threads import Loop, start_thread
 from ._wire import leaves_of, text_of
 
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
+RETURNED_AFTER_STOP = "job %s is not acknowledged, because its handler has seen job.stopped and may have returned early"
 
 
 def _unwrapped(error: BaseException) -> BaseException:
@@ -81,6 +82,8 @@ class Call:
             if lease.may_ack_late and error is None and not saw_stop:
                 self.verdicts[lease] = ACK
             elif stop := lease.given_up:  # the handler may have returned with half of its work done
+                if error is None and stop.code == "lease_ended" and not lease.ran_too_long:
+                    log.warning(RETURNED_AFTER_STOP, lease.name)
                 self.verdicts[lease] = verdict_after_stop(stop, error)
             elif error is not None and (not saw_stop or choice_of(error)):
                 self.fail(lease, error)
@@ -94,9 +97,7 @@ class Call:
         if not choice_of(error):
             self.ordinary_errors.add(lease)
         if choice_of(error) != "Snooze":
-            trace = None if choice_of(error) else error
-            delivery = lease.taken["deliveries"]
-            log.warning("job %s has failed at delivery %d: %s", lease.name, delivery, text_of(error), exc_info=trace)
+            lease.failure = (text_of(error), None if choice_of(error) else error)
 
     def cancel_if_stopped(self) -> None:
         """Cancels an async handler once, when none of its jobs is left."""

@@ -17,12 +17,15 @@ from typing import Protocol
 from ._background import until
 from ._clock import monotonic
 
-CONFIRM_WITHIN = 3.0  # how long a marked job waits for the broker to confirm the results of the jobs before it
+CONFIRM_WITHIN = 5.0  # how long a paused process waits for the broker to confirm a result, or a marked job's start
 FOLLOW_WITHIN = 1.0  # a marked job that arrives this soon after the end of another one shares its pause
 
 
 class Participant(Protocol):
     """A worker, as far as the other workers of its process need to know it."""
+
+    in_main_thread: bool
+    """Whether the main thread has called its subscribe."""
 
     marked_ended_at: float
     """When the handler of a marked job last ended."""

@@ -105,12 +105,15 @@ class Lease:
         self.extend_at = sent_at + self.interval
         self.attempts = 0  # extensions since the last confirmed one
         self.verdict: Verdict | None = None
+        # The text and the traceback of the handler's error. They are logged once the verdict is final.
+        self.failure: tuple[str, BaseException | None] | None = None
         self.stop_reason: FanfoldError | None = None
         self.stopped = Stopped()
         self.stopped_at = math.inf
         self.ran_too_long = False  # a handler that still has the job is then considered to hang
         self.batched = False  # its handler has other jobs too
         self.report: Report | None = None  # extensions repeat it until the broker has responded
+        self.repeats_ack = False  # it only carries the receipt of an earlier success
         self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
 
@@ -158,8 +161,8 @@ class Leases:
         self._unsent: list[Lease] = []
         # Failures that wait for a possible shutdown, each with the end of its wait and its verdict for a shutdown.
         self._held_back: deque[tuple[float, Lease, Verdict]] = deque()
-        # The jobs that have succeeded without a confirmed ack, oldest first: the time, and the delivery count.
-        self._successes: dict[str, tuple[float, int]] = {}
+        # The jobs that have succeeded without a confirmed ack, oldest first: the time, and the receipt.
+        self._successes: dict[str, tuple[float, str]] = {}
         self._open_failures = asyncio.Semaphore(MAX_OPEN_FAILURES)
         self._requests = OpenRequests()
         self._closed = False
@@ -178,7 +181,7 @@ class Leases:
         lease.verdict = verdict
         if verdict is ACK:
             self._successes.pop(lease.name, None)
-            self._successes[lease.name] = (monotonic(), lease.taken["deliveries"])
+            self._successes[lease.name] = (monotonic(), lease.taken["receipt"])
         self._enqueue(lease)
 
     def fail_unless_shutdown(self, lease: Lease, failure: Verdict) -> None:
@@ -197,18 +200,30 @@ class Leases:
             self._enqueue(self._held_back.popleft()[1])
 
     def _enqueue(self, lease: Lease) -> None:
+        if lease.failure and lease.verdict:
+            text, trace = lease.failure
+            lease.failure = None
+            outcome = "is interrupted by the shutdown" if lease.verdict.interrupted else "has failed"
+            delivery = lease.taken["deliveries"]
+            log.warning(f"job %s {outcome} at delivery %d: %s", lease.name, delivery, text, exc_info=trace)
         if lease.lost and lease.verdict is not ACK:
             self.held.discard(lease)
         else:
             self._unsent.append(lease)
 
-    def has_succeeded(self, lease: Lease) -> bool:
-        """Whether an earlier delivery of the job has succeeded in this worker, and its ack has not counted."""
-        if lease.name not in self._successes:
-            return False
-        at, deliveries = self._successes.pop(lease.name)
-        # A rewind resets the delivery count, and its jobs must run again.
-        return bool(lease.taken["deliveries"] > deliveries) and monotonic() - at < LATE_ACK_WITHIN
+    def pop_success(self, name: str) -> str | None:
+        """Returns the receipt of a job with this name that has succeeded without a confirmed ack, and forgets it."""
+        self._forget_old_successes()
+        return self._successes.pop(name)[1] if name in self._successes else None
+
+    def repeat_ack(self, redelivery: Lease, receipt: str) -> Lease:
+        """Sends the ack of an earlier delivery again. If the broker refuses it, the success stays forgotten."""
+        lease = self.add({**redelivery.taken, "receipt": receipt}, -math.inf, redelivery.outcomes)
+        lease.extend_at = math.inf
+        lease.verdict = ACK
+        lease.repeats_ack = True
+        self._enqueue(lease)
+        return lease
 
     def _forget_old_successes(self) -> None:
         oldest = monotonic() - LATE_ACK_WITHIN
@@ -225,7 +240,8 @@ class Leases:
         return acks
 
     def flush(self) -> None:
-        for leases in _requests_of(self._unsent, lambda lease: lease.verdict):
+        # A repeated ack may have an invalid receipt, which fails its whole request.
+        for leases in _requests_of(self._unsent, lambda lease: (lease.verdict, lease.repeats_ack)):
             spawn(self.deliver(leases, repeated=False) if leases[0].verdict is ACK else self._deliver_failure(leases))
         self._unsent = []
 
@@ -262,8 +278,8 @@ class Leases:
         self.held.remove(lease)
         if error and error.code not in FINAL_STOPS:
             self._forget_old_successes()
-        elif lease.verdict is ACK:
-            self._successes.pop(lease.name, None)
+        elif (success := self._successes.get(lease.name)) and success[1] == lease.taken["receipt"]:
+            del self._successes[lease.name]
         # A job that has not started cannot run twice, and an abandon may already have returned it.
         if error and not lease.given_up and lease.verdict is not NOT_STARTED:
             doubt = ", but an earlier attempt may have counted" if repeated else ""

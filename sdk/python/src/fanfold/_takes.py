@@ -24,7 +24,7 @@ ABANDON_AFTER = 1.5  # the shortest time for which a late take may stay silent b
 ALERT_FOR = 10.0
 ALERT_MIN_LATE = 0.1
 SLOW_FOR = 60.0  # how long a worker stays more patient after an abandoned take has returned jobs after all
-OPEN_TAKE = POLL + 1.0  # how long a shutdown waits for an open take before it abandons the take
+OPEN_TAKE = POLL + 1.0  # how long a worker waits for an open take to end; a shutdown then abandons the take
 
 
 def _worker_name() -> str:
@@ -102,6 +102,9 @@ class Takes:
             self._give_back(response)  # otherwise each restart of the worker would count as an attempt
             raise broker_too_old()
         return self._leases_of(response, sent_at)
+
+    def has_open_take(self) -> bool:
+        return bool(self._awaited)
 
     async def finish(self) -> None:
         """For a shutdown: waits briefly for the open takes, abandons them if necessary, and waits briefly for that."""

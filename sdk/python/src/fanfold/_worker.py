@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import threading
 from collections.abc import Callable, Sequence
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
@@ -11,14 +12,14 @@ from . import _background
 from ._background import Mailbox, spawn, until
 from ._clock import monotonic, sleep
 from ._handlers import Call, Handlers
-from ._isolation import Turn, is_isolating, participants
+from ._isolation import CONFIRM_WITHIN, Turn, is_isolating, participants
 from ._job import verdict_after_stop, verdict_of
-from ._leases import ACK, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases
+from ._leases import FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases
 from ._log import log
 from ._middleware import is_async
 from ._options import Decode, Flag, Middleware
 from ._signals import signalled
-from ._takes import Takes
+from ._takes import OPEN_TAKE, Takes
 from ._transport import Transport, backoff
 from ._wire import MAX_BATCH, Duration, FanfoldError, chunks, queue_path, seconds, text_of
 
@@ -40,6 +41,10 @@ def _count(name: str, value: int, most: int) -> int:
 
 def _ignores_stop(lease: Lease) -> bool:
     return lease.given_up is not None and monotonic() - lease.stopped_at > STOP_WITHIN
+
+
+def _may_be_lost(lease: Lease) -> bool:
+    return lease.stop_reason is not None and lease.stop_reason.code == "lease_ended"
 
 
 def _is_marked(call: Call) -> bool:
@@ -79,6 +84,7 @@ class Worker:
         middleware: Sequence[Middleware] | None = None,
     ) -> None:
         self.failure: BaseException | None = None  # what subscribe raises
+        self.in_main_thread = threading.current_thread() is threading.main_thread()
         self.marked_ended_at = -math.inf
         self._transport = transport
         self._topic = topic
@@ -94,6 +100,7 @@ class Worker:
         # The jobs of these calls, by name. A job has several entries if the handlers of its earlier attempts hang.
         self._runs: dict[str, list[Lease]] = {}
         self._waiting = 0  # calls that wait for earlier attempts of their jobs; each has reserved a handler
+        self._repeated_acks = 0  # the worker takes no jobs while it repeats an ack
         self._last_attempt: Lease | None = None
         self._last_attempt_given_back = False
         # Jobs that needed a handler each, and went back. They are taken again one per handler, or most would go back.
@@ -146,7 +153,7 @@ class Worker:
                     self._leases.answer(lease, verdict_after_stop(lease.given_up or reason))
             self._freed.set()
             finish = spawn(self._takes.finish())
-            await self._tick_until(lambda: finish.done() and takes.done() and not self._leases.held, SETTLE_WITHIN)
+            await self._tick_until(lambda: finish.done() and takes.done() and self._is_settled(), SETTLE_WITHIN)
         finally:
             self.stop()  # after a cancellation, this ends the tasks of jobs that wait
             self._leases.shutdown.set()
@@ -156,6 +163,9 @@ class Worker:
             self._stop_handlers(reason)
             self._leases.close()
             self._handlers.close()
+
+    def _is_settled(self) -> bool:
+        return not self._leases.held and not self._repeated_acks
 
     def _takes_ended(self, takes: asyncio.Task[None]) -> None:
         if not takes.cancelled() and (error := takes.exception()):
@@ -210,7 +220,7 @@ class Worker:
         failures = 0
         while not self._must_stop():
             free = self._free_handlers()
-            if free <= 0:
+            if free <= 0 or self._repeated_acks:
                 self._freed.clear()
                 await self._freed.wait()
                 continue
@@ -255,8 +265,7 @@ class Worker:
                 self._give_back(batch)
             elif self._must_wait(batch):
                 self._waiting += 1
-                earlier = [other for lease in batch for other in self._earlier_attempts(lease)]
-                spawn(self._run_after_earlier_attempts(batch, earlier))
+                spawn(self._run_after_earlier_attempts(batch))
             else:
                 self._launch(Call(batch))
 
@@ -274,12 +283,12 @@ class Worker:
                 hanging += other.ran_too_long
             # Any job of a batch may be the one that hangs, so each is retried alone before it is blamed.
             hangs_alone = any(other.ran_too_long and not other.batched for other in earlier)
-            if self._leases.has_succeeded(lease):
-                self._ack_redelivery(lease)
-            elif hangs_alone and 2 * hanging >= self._concurrency:
+            if self._settle_earlier_success(lease):
+                continue
+            if hangs_alone and 2 * hanging >= self._concurrency:
                 self._fail_hanging_job(lease, hanging)
             elif lease.taken.get("run_alone") and self._must_wait([lease]):
-                # The job was marked because this process was blocked. It has not crashed, so it needs no pause.
+                # The job only waits for its earlier attempt, which needs no pause. The report starts its running time.
                 self._leases.report(lease, "started")
                 singles.append([lease])
             elif lease.taken.get("run_alone"):
@@ -302,10 +311,31 @@ class Worker:
                 singles.append([lease])
         return singles + chunks(fresh, self._batch_size) + chunks(repeated, self._batch_size)
 
-    def _ack_redelivery(self, lease: Lease) -> None:
-        """The broker refuses a late ack while the job is held again, even if this same worker holds it."""
-        log.warning("job %s has already succeeded in this worker, so its redelivery is acknowledged", lease.name)
-        self._leases.answer(lease, ACK)
+    def _settle_earlier_success(self, lease: Lease) -> bool:
+        """Returns whether the job goes back, because a job of its name has succeeded without a confirmed ack."""
+        receipt = self._leases.pop_success(lease.name)
+        if receipt is None:
+            return False
+        log.warning("job %s may have succeeded in this worker already, so the earlier ack is sent again", lease.name)
+        self._repeated_acks += 1
+        spawn(self._repeat_ack(lease, receipt))
+        return True
+
+    async def _repeat_ack(self, redelivery: Lease, receipt: str) -> None:
+        """Acks with the earlier receipt, from which the broker can tell whether the redelivery is the same job.
+
+        After a restore or a rewind, or in a recreated topic, a job that has not run can have the same name.
+        The broker refuses a late ack while anyone holds the job, so no take of this worker may be open meanwhile.
+        """
+        try:
+            await until(lambda: not self._takes.has_open_take(), OPEN_TAKE)
+            self._give_back([redelivery])
+            await until(lambda: redelivery not in self._leases.held, FIRST_ANSWER)
+            ack = self._leases.repeat_ack(redelivery, receipt)
+            await until(lambda: ack not in self._leases.held, FIRST_ANSWER)
+        finally:
+            self._repeated_acks -= 1
+            self._freed.set()
 
     def _fail_hanging_job(self, lease: Lease, hanging: int) -> None:
         """One job must not take all handlers away from the others."""
@@ -325,18 +355,15 @@ class Worker:
         """A handler that has only lost its lease is probably still working, so its job must not start again."""
         return any(not other.ran_too_long for lease in leases for other in self._earlier_attempts(lease))
 
-    async def _run_after_earlier_attempts(self, leases: list[Lease], earlier: list[Lease]) -> None:
+    async def _run_after_earlier_attempts(self, leases: list[Lease]) -> None:
         def cancelled() -> bool:
             return self._must_stop() or is_isolating() or any(lease.stop_reason for lease in leases)
 
         await until(lambda: cancelled() or not self._must_wait(leases))
         self._waiting -= 1
-        succeeded = {other.name for other in earlier if other.verdict is ACK}
-        for lease in leases:
-            if lease.name in succeeded and not lease.stop_reason:
-                self._ack_redelivery(lease)
-        leases = [lease for lease in leases if not lease.verdict]
-        if leases and not cancelled():
+        leases = [lease for lease in leases if not self._settle_earlier_success(lease)]
+        # A marked job goes back, so that it runs alone at its next delivery. Otherwise its failures would never count.
+        if leases and not cancelled() and not leases[0].taken.get("run_alone"):
             self._launch(Call(leases))
             return
         for lease in leases:
@@ -372,21 +399,33 @@ class Worker:
     async def _run_alone(self, lease: Lease, turn: Turn, cancelled: Callable[[], bool]) -> None:
         """Returns when other jobs may start."""
         self._leases.report(lease, "alone")
-        await until(lambda: cancelled() or not lease.report)
-        if cancelled():
+        await until(lambda: cancelled() or not lease.report, CONFIRM_WITHIN)
+        if cancelled() or lease.report:  # the broker may have the report, so the job must not start beside others
+            lease.report = None
             self._give_back([lease])
-            return
+        else:
+            await self._handle_alone(lease, turn)
+        if lease.verdict:
+            # Until the broker has the result, a crash by the next job would count against this one.
+            self._leases.flush()
+            await until(lambda: lease not in self._leases.held, CONFIRM_WITHIN)
+            self.marked_ended_at = monotonic()
+
+    async def _handle_alone(self, lease: Lease, turn: Turn) -> None:
+        """Returns when the handler has ended, or when the job is no longer alone."""
         call = Call([lease])
         self._launch(call)
 
         def has_ended() -> bool:
             return call not in self._running or _ignores_stop(lease)
 
-        await until(lambda: has_ended() or turn.is_over())
-        if not has_ended():
-            log.warning("the pause for job %s has reached its limit; it continues beside other jobs", lease.name)
+        await until(lambda: has_ended() or _may_be_lost(lease) or turn.is_over())
+        if not has_ended() and not lease.lost:  # a lease that is only in doubt may survive the outage
             self._leases.report(lease, "not_alone")
-            await until(lambda: has_ended() or not lease.report)
+            await until(lambda: has_ended() or _may_be_lost(lease) or not lease.report)
+        if not has_ended():
+            why = "has reached its limit" if turn.is_over() else "has ended with its lease"
+            log.warning("the pause for job %s %s; it continues beside other jobs", lease.name, why)
 
     def _launch(self, call: Call) -> None:
         self._running.add(call)
@@ -404,8 +443,9 @@ class Worker:
         causes_shutdown = call.fatal is not None and not self._must_stop()
         if call.fatal:
             self.fail(call.fatal)
-        if isinstance(call.fatal, SystemExit):
+        if isinstance(call.fatal, SystemExit) and any(worker.in_main_thread for worker in participants):
             # Only the main thread can end the process, and it would wait for the subscriptions of other threads.
+            # If it has no subscription, the process lives on, so the other subscriptions must keep working.
             for worker in participants:
                 worker.fail(call.fatal)
         if _is_marked(call):

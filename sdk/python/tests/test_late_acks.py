@@ -96,6 +96,26 @@ class LateAckTest(FakeNodes):
         self.assertEqual(list(dict.fromkeys(events[at - 1 :]))[:4], ["take ends", "give back", "ack ['a']", "take"])
         self.assertEqual((started, set(broker.acked())), ([1], {"a"}))
 
+    def test_a_further_redelivery_by_the_open_take_goes_back_too(self):
+        started = []
+        refuse = refusing_acks_of("a", "lease_ended")
+
+        def respond(call):
+            if call["action"] == "take" and len(broker.of("take")) == 3:
+                soon(lambda: any("is sent again" in line for line in logs.output))
+                return taken(job("a3", job="a", deliveries=3))
+            return not broker.given_back() and refuse(call)
+
+        def handle(delivery):
+            started.append(delivery.deliveries)
+            soon(lambda: len(broker.of("take")) > 2)
+
+        with self.assertLogs("fanfold") as logs:
+            broker = Broker(self, taken(job("a")), taken(job("a2", job="a", deliveries=2)), respond=respond)
+            broker.work(handle, concurrency=4)
+            soon(lambda: len(broker.given_back()) + len(started) == 3)
+        self.assertEqual((started, sorted(broker.given_back())), ([1], ["a2", "a3"]))
+
     def test_a_job_with_the_name_of_a_success_runs_if_the_broker_refuses_the_earlier_ack(self):
         for code, given_back in (("lease_ended", ["a2"]), ("ran_too_long", [])):
             with self.subTest(code), self.assertLogs("fanfold") as logs:

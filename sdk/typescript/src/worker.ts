@@ -74,8 +74,8 @@ export class Worker<T> implements Participant {
   /** The calls that wait for other handlers. Each has reserved a handler. */
   readonly #waiting = new Set<Lease[]>();
   readonly #shutdownReason = new FanfoldError("shutdown", "the worker shuts down");
-  /** The worker takes no jobs while it repeats an ack. */
-  #repeatedAcks = 0;
+  /** The redeliveries of the jobs whose ack is being repeated, by name. The worker takes no jobs meanwhile. */
+  readonly #repeating = new Map<string, Lease[]>();
   #lastAttempt: Lease | undefined;
   #lastAttemptGivenBack = false;
   /** Jobs that needed a handler each, and went back. They are taken again one per handler, or most would go back again. */
@@ -164,7 +164,7 @@ export class Worker<T> implements Participant {
   }
 
   #isSettled(): boolean {
-    return this.#leases.held.size === 0 && this.#repeatedAcks === 0;
+    return this.#leases.held.size === 0 && this.#repeating.size === 0;
   }
 
   #giveUp(error: Error): void {
@@ -220,7 +220,7 @@ export class Worker<T> implements Participant {
       await nextTurn(); // handlers that end together share a take
       if (this.#stopping) return;
       const free = this.#freeHandlers();
-      if (free <= 0 || this.#repeatedAcks > 0) {
+      if (free <= 0 || this.#repeating.size > 0) {
         this.#leases.flush();
         await new Promise<void>((resolve) => (this.#onFree = resolve));
         continue;
@@ -317,6 +317,13 @@ export class Worker<T> implements Participant {
 
   /** Returns whether the job goes back, because a job of its name has succeeded without a confirmed ack. */
   #settleEarlierSuccess(lease: Lease): boolean {
+    const redeliveries = this.#repeating.get(lease.taken.job);
+    if (redeliveries) {
+      // The take that was still open has got the job once more.
+      redeliveries.push(lease);
+      this.#giveBack([lease]);
+      return true;
+    }
     const receipt = this.#leases.popSuccess(lease.taken.job);
     if (receipt === undefined) return false;
     this.transport.warn(`job ${lease.taken.job} may have succeeded in this worker already, so the earlier ack is sent again`);
@@ -330,13 +337,14 @@ export class Worker<T> implements Participant {
    * The broker refuses a late ack while anyone holds the job, so no take of this worker may be open meanwhile.
    */
   async #repeatAck(redelivery: Lease, receipt: string): Promise<void> {
-    this.#repeatedAcks++;
+    const redeliveries = [redelivery];
+    this.#repeating.set(redelivery.taken.job, redeliveries);
     await until(() => !this.#takes.hasOpenTake(), OPEN_TAKE_MS);
     this.#giveBack([redelivery]);
-    await until(() => !this.#leases.held.has(redelivery), FIRST_ANSWER_MS);
+    await until(() => !redeliveries.some((lease) => this.#leases.held.has(lease)), FIRST_ANSWER_MS);
     const ack = this.#leases.repeatAck(redelivery, receipt);
     await until(() => !this.#leases.held.has(ack), FIRST_ANSWER_MS);
-    this.#repeatedAcks--;
+    this.#repeating.delete(redelivery.taken.job);
     this.#onFree();
   }
 

@@ -61,6 +61,22 @@ for (const [kind, again] of [["an ordinary", job], ["a marked", marked]]) {
   });
 }
 
+test("a further redelivery by the open take goes back too", limit, async (t) => {
+  const started = [];
+  const refuse = refusingAcksOf("a", "lease_ended");
+  const takes = [taken(job("a")), taken(job("a2", { job: "a", deliveries: 2 })), taken(job("a3", { job: "a", deliveries: 3 }))];
+  const { queue, givenBack, of, warnings } = await broker(t, takes, async (call) => {
+    if (call.action === "take" && takes.length === 1) await soon(() => warnings.some((text) => text.includes("is sent again")));
+    return givenBack().length === 0 && refuse(call);
+  });
+  void queue.subscribe("q", async (delivery) => {
+    started.push(delivery.deliveries);
+    await soon(() => of("take").length > 2);
+  }, { concurrency: 4 });
+  await soon(() => givenBack().length + started.length === 3);
+  assert.deepEqual([started, givenBack().toSorted()], [[1], ["a2", "a3"]]);
+});
+
 for (const [code, returned] of [["lease_ended", ["a2"]], ["ran_too_long", []]]) {
   test(`a job with the name of a success runs if the broker refuses the earlier ack with ${code}`, limit, async (t) => {
     const takes = [taken(job("a"))];

@@ -100,7 +100,8 @@ class Worker:
         # The jobs of these calls, by name. A job has several entries if the handlers of its earlier attempts hang.
         self._runs: dict[str, list[Lease]] = {}
         self._waiting = 0  # calls that wait for earlier attempts of their jobs; each has reserved a handler
-        self._repeated_acks = 0  # the worker takes no jobs while it repeats an ack
+        # The redeliveries of the jobs whose ack is being repeated, by name. The worker takes no jobs meanwhile.
+        self._repeating: dict[str, list[Lease]] = {}
         self._last_attempt: Lease | None = None
         self._last_attempt_given_back = False
         # Jobs that needed a handler each, and went back. They are taken again one per handler, or most would go back.
@@ -165,7 +166,7 @@ class Worker:
             self._handlers.close()
 
     def _is_settled(self) -> bool:
-        return not self._leases.held and not self._repeated_acks
+        return not self._leases.held and not self._repeating
 
     def _takes_ended(self, takes: asyncio.Task[None]) -> None:
         if not takes.cancelled() and (error := takes.exception()):
@@ -220,7 +221,7 @@ class Worker:
         failures = 0
         while not self._must_stop():
             free = self._free_handlers()
-            if free <= 0 or self._repeated_acks:
+            if free <= 0 or self._repeating:
                 self._freed.clear()
                 await self._freed.wait()
                 continue
@@ -313,11 +314,15 @@ class Worker:
 
     def _settle_earlier_success(self, lease: Lease) -> bool:
         """Returns whether the job goes back, because a job of its name has succeeded without a confirmed ack."""
+        if lease.name in self._repeating:  # the take that was still open has got the job once more
+            self._repeating[lease.name].append(lease)
+            self._give_back([lease])
+            return True
         receipt = self._leases.pop_success(lease.name)
         if receipt is None:
             return False
         log.warning("job %s may have succeeded in this worker already, so the earlier ack is sent again", lease.name)
-        self._repeated_acks += 1
+        self._repeating[lease.name] = [lease]
         spawn(self._repeat_ack(lease, receipt))
         return True
 
@@ -330,11 +335,11 @@ class Worker:
         try:
             await until(lambda: not self._takes.has_open_take(), OPEN_TAKE)
             self._give_back([redelivery])
-            await until(lambda: redelivery not in self._leases.held, FIRST_ANSWER)
+            await until(lambda: self._leases.held.isdisjoint(self._repeating[redelivery.name]), FIRST_ANSWER)
             ack = self._leases.repeat_ack(redelivery, receipt)
             await until(lambda: ack not in self._leases.held, FIRST_ANSWER)
         finally:
-            self._repeated_acks -= 1
+            del self._repeating[redelivery.name]
             self._freed.set()
 
     def _fail_hanging_job(self, lease: Lease, hanging: int) -> None:

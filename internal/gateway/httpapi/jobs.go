@@ -179,7 +179,7 @@ func (r *request) nack() error {
 	case body.NotStarted:
 		o.Verdict = queueapi.Return
 	case body.Interrupted && o.Time > 0:
-		r.fail("an interrupted job is ready again at once: leave out delay, or snooze the job")
+		r.fail("an interruption takes no delay: leave out delay, or snooze the job")
 	case body.Interrupted:
 		o.Verdict = queueapi.HandBack
 	case body.Delay != nil && o.Time.Milliseconds() == 0:

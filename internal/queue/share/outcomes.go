@@ -220,7 +220,7 @@ func (p *Partition) requeue(r *run, s span, row *rule, o *Options) {
 		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !row.inPlace && !r.expired
 		together = false
 	case stopsItsWorkers(r, row, o):
-		wait = p.backoff(r)
+		wait = max(p.backoff(r), time.Second) // a queue may have no backoff, and may keep all positions
 		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !p.usedUp(r)
 	case row.backoff:
 		wait = o.Delay
@@ -251,9 +251,11 @@ func (p *Partition) requeue(r *run, s span, row *rule, o *Options) {
 
 // stopsItsWorkers reports whether the error of an interrupted attempt may be the cause of the shutdown, and not its result.
 // A supervisor may stop a worker whose job has run out of memory, and some workers exit after each job. Such an attempt
-// still does not count, but the record must not be the first job of every new worker.
+// still does not count, but the record must not be the first job of every new worker. A job that was still running when
+// its worker announced the shutdown cannot be the cause.
 func stopsItsWorkers(r *run, row *rule, o *Options) bool {
-	return row.limit == interruptionLimit && o.Error != queuewire.JobError{} && r.interruptions >= interruptionsOfFailure
+	mayBeCause := o.Error != queuewire.JobError{} && !r.shuttingDown
+	return mayBeCause && row.limit == interruptionLimit && r.interruptions >= interruptionsOfFailure
 }
 
 // backoff returns how long the records of a run wait before their retry.

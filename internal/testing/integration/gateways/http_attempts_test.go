@@ -292,3 +292,30 @@ func TestJobThatStopsItsWorkersLetsOthersPass(t *testing.T) {
 		}
 	})
 }
+
+func TestJobThatStopsItsWorkersWaitsWithoutABackoff(t *testing.T) {
+	withAPI(t, 1, `{"backoff":"0s","order_by_key":true}`, func(s *apiRig) {
+		s.publish(1, "key=k", "bad")
+		for range 5 {
+			s.settle(1, "nack", s.takeOneAs(1, "", ""), `,"interrupted":true,"error":{"message":"out of memory"}`, http.StatusOK)
+		}
+		s.take(1, "wait=500ms", 0)
+		s.take(1, "wait=1s", 1)
+	})
+}
+
+// The job fails only because the grace period of each deploy ends.
+func TestLongJobKeepsItsPositionThroughManyDeploys(t *testing.T) {
+	withAPI(t, 1, `{"partitions":1,"backoff":"10m"}`, func(s *apiRig) {
+		s.publish(1, "", "long")
+		s.publish(1, "", "other")
+		for deploy := range 10 {
+			j := s.takeOneAs(1, "", "")
+			if *j.Value != "long" {
+				t.Fatalf("after %d deploys, the first job is %q", deploy, *j.Value)
+			}
+			s.settle(1, "extend", j, `,"shutting_down":true`, http.StatusOK)
+			s.settle(1, "nack", j, `,"interrupted":true,"error":{"type":"AbortError"}`, http.StatusOK)
+		}
+	})
+}

@@ -21,7 +21,8 @@ func (s *story) checkKeyOrder(b *batch) {
 				break
 			}
 			together := b.sameKey && slices.Contains(b.jobs, earlier)
-			if earlier.key == j.key && !earlier.finished && !earlier.doubtful && !together {
+			open := !earlier.finished && !earlier.doubtful && !s.model.mayHaveDied(earlier, time.Now())
+			if earlier.key == j.key && open && !together {
 				s.fail("order", "%v is delivered before %v is finished", j, earlier)
 			}
 		}

@@ -27,6 +27,7 @@ type job struct {
 	ttl       time.Duration // of its header; 0: it has none
 	due       time.Time     // when its delay, snooze or backoff has certainly ended
 	lockedTo  time.Time     // when its lock has certainly ended; zero: no worker has it
+	keptTo    time.Time     // until when a worker that has it certainly keeps it
 	failures  int
 	snoozed   bool
 	lost      bool // a worker has let its lock expire
@@ -117,6 +118,12 @@ func (m *model) fail(j *job, at time.Time) {
 func (m *model) noteUsedUp(j *job) {
 	limit := int(m.config.DeliveryCountLimit)
 	j.doubtful = j.doubtful || limit > 0 && j.failures >= limit
+}
+
+// mayHaveDied reports whether the lock of a job's last attempt may have ended, before advance is certain of that.
+func (m *model) mayHaveDied(j *job, now time.Time) bool {
+	limit := int(m.config.DeliveryCountLimit)
+	return j.running() && limit > 0 && j.failures+1 >= limit && now.After(j.keptTo)
 }
 
 // reconfigure applies other settings.

@@ -279,6 +279,7 @@ func (s *story) received(b *batch, before []eligible, prompt bool) {
 			j.lost = true
 			m.fail(j, now)
 		}
+		j.keptTo = now.Add(b.lock - slack)
 		j.lockedTo = now.Add(b.lock + slack)
 		if b.paced { // such a member may have to work through the jobs of each node
 			j.lockedTo = now.Add(b.lock*time.Duration(s.Nodes) + slack)

@@ -94,10 +94,10 @@ func (r *pushRig) wantResumeToSay(text string) {
 func TestResumeEndsTheWaitOfCutOffJobs(t *testing.T) {
 	withPush(t, 3, `,"concurrency":2,"order_by_key":true,"backoff":"10m"`, func(r *pushRig) {
 		r.fillSlots()
-		r.crashPusher()
 		r.wantResumeToSay("nothing changes for 2 locked jobs")
 		r.setPaused(true)
-		r.Pass(30 * time.Second)
+		r.crashPusher()
+		r.Pass(time.Minute)
 		r.wantResumeToSay("the wait for the push timeout continues")
 		r.Pass(3 * time.Second)
 		r.wantRequests("after the end of the pause", map[string]int{"slow a": 1, "slow b": 1, "next": 0})

@@ -160,6 +160,9 @@ type Depth struct {
 	Delayed int64     // they are for a later time, or wait for a retry
 	Blocked int64     // they wait behind a message with their key, or behind an open transaction
 	Oldest  time.Time // the timestamp of the oldest one; zero: there is none
+
+	// Retrying is the part of Delayed that waits for a retry. Brokers before Fanfold 0.7 do not report it.
+	Retrying int64
 }
 
 // Depth returns how many messages of a queue are not finished. An empty group means the name of the
@@ -195,6 +198,7 @@ func (c *Client) depth(ctx context.Context, queue, group string) (d Depth, err e
 			}
 			found = true
 			d.Ready, d.Locked, d.Delayed, d.Blocked = d.Ready+v.Ready, d.Locked+v.Locked, d.Delayed+v.Delayed, d.Blocked+v.Blocked
+			d.Retrying += v.Retrying
 			if !v.Oldest.IsZero() && (d.Oldest.IsZero() || v.Oldest.Before(d.Oldest)) {
 				d.Oldest = v.Oldest
 			}

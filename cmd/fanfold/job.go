@@ -310,6 +310,7 @@ func (a *app) writeJob(j *admin.ShownJob, fullErrors bool) error {
 	line := factLines(&out)
 	fmt.Fprintln(&out, a.outStyle.heading(j.Name.String()))
 	line("group", j.Group)
+	line("task", j.Task)
 	line("state", jobStateText(&j.JobInGroup))
 	if j.State != queuewire.Finished.String() && j.State != queuewire.Unknown.String() {
 		line("deliveries", fmt.Sprint(j.Deliveries))

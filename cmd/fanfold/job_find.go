@@ -27,12 +27,13 @@ func newJobFind(a *app) *cobra.Command {
 including finished jobs that are still in the topic. A job must match all terms
 and flags.
 
-  timeout            text in the key, value or headers (case-insensitive)
+  timeout            text in the key, value, headers or error (any case)
   '"no such user"'   text with spaces
   order.id=17        a JSON field or header with exactly this value
   /ord-[0-9]+/       a regular expression
   value:ada          search only one part: key, value, header, or error (the
-                     failure reason of a dead job)
+                     last error of a retrying or dead job)
+  task:send_email    jobs that call this task
 
 The search scans records until it has found --count jobs or you press Ctrl-C,
 and then prints how to continue. The exit status is 1 if no job matches.`,
@@ -124,7 +125,12 @@ func (a *app) writeFound(found *admin.ShownJobs, asJSON bool, failure error) err
 		return cmp.Or(a.writeJSON(found), failure)
 	}
 	if len(found.Jobs) > 0 {
-		t := a.newTable(table.Left("JOB"), table.Left("STATE"), table.Right("DELIVERIES"), table.Right("AGE"), table.Left("KEY"), table.Left("VALUE"))
+		columns := []table.Column{table.Left("JOB"), table.Left("STATE"), table.Right("DELIVERIES"), table.Right("AGE"), table.Left("KEY")}
+		hasTasks := slices.ContainsFunc(found.Jobs, func(j *admin.ShownJob) bool { return j.Task != "" })
+		if hasTasks {
+			columns = append(columns, table.Left("TASK"))
+		}
+		t := a.newTable(append(columns, table.Left("VALUE"))...)
 		for _, j := range found.Jobs {
 			state, deliveries := jobStateText(&j.JobInGroup), any(j.Deliveries)
 			if j.LastFailure != "" {
@@ -133,7 +139,11 @@ func (a *app) writeFound(found *admin.ShownJobs, asJSON bool, failure error) err
 			if j.State == queuewire.Finished.String() {
 				deliveries = "-"
 			}
-			t.Row(j.Name.String(), state, deliveries, ageSince(&j.Record.Timestamp), shortText(j.Record.Key, 40), shortText(j.Record.Value, 80))
+			row := []any{j.Name.String(), state, deliveries, ageSince(&j.Record.Timestamp), shortText(j.Record.Key, 40)}
+			if hasTasks {
+				row = append(row, shortText(new(cmp.Or(j.Task, "-")), 60))
+			}
+			t.Row(append(row, shortText(j.Record.Value, 80))...)
 			found.Notes = append(found.Notes, j.Notes...)
 		}
 		failure = cmp.Or(t.Write(a.stdout), failure)

@@ -30,7 +30,7 @@ has several groups, each group receives every record.`,
 		RunE: groupOf,
 	})
 	cmd.AddCommand(newQueueCreate(a), newQueueList(a), newQueueDescribe(a), newQueueAdvise(a), newQueueDelete(a), newQueueWork(a), newQueuePeek(a),
-		newQueuePause(a), newQueueResume(a), newQueuePurge(a), newQueueRewind(a), newQueueRedrive(a))
+		newQueuePause(a), newQueueResume(a), newQueuePurge(a), newQueueRewind(a), newQueueRetryNow(a), newQueueRedrive(a))
 	return cmd
 }
 

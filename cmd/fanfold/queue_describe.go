@@ -23,7 +23,7 @@ func newQueueDescribe(a *app) *cobra.Command {
 
   ready    available to the next worker
   locked   being processed by a worker
-  delayed  due at a later time
+  delayed  due at a later time: scheduled, snoozed, or retrying after a failure
   blocked  waiting for a job with the same key, or for an open transaction
   dead     rejected, or out of attempts
 
@@ -67,8 +67,15 @@ func (a *app) writeQueue(s *admin.QueueState) error {
 		dead += fmt.Sprintf(", and %d on the way", *s.Dying)
 	}
 	delayed := orDash(s.Delayed)
+	var reasons []string
+	if s.Retrying != nil && *s.Retrying > 0 {
+		reasons = append(reasons, orDash(s.Retrying)+" retrying")
+	}
 	if s.Snoozed != nil {
-		delayed += fmt.Sprintf(" (%s snoozed)", orDash(s.Snoozed))
+		reasons = append(reasons, orDash(s.Snoozed)+" snoozed")
+	}
+	if len(reasons) > 0 {
+		delayed += " (" + strings.Join(reasons, ", ") + ")"
 	}
 	locked := orDash(s.Locked)
 	if s.CutOff != nil {

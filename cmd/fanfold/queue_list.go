@@ -21,7 +21,7 @@ func newQueueList(a *app) *cobra.Command {
 		Short:   "List queues with their job counts",
 		Long: `Lists queues with their numbers of ready, locked, delayed and blocked jobs, and
 the age of the oldest unfinished job. "fanfold queue describe --help" explains
-these states.
+these states. RETRYING is the part of DELAYED that waits for a retry.
 
 The status is "stalled" if jobs are ready and workers are idle, but almost
 nothing is delivered; "queue describe" then gives the details.
@@ -59,14 +59,14 @@ matches one character in a range.`,
 }
 
 func (a *app) writeQueues(queues []admin.QueueState) error {
-	columns := []table.Column{table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Left("STATUS")}
+	columns := []table.Column{table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Right("RETRYING"), table.Left("STATUS")}
 	if slices.ContainsFunc(queues, func(s admin.QueueState) bool { return amqpName(s.Topic) != "-" }) {
 		columns = append(columns, table.Left("NAME IN AMQP"))
 	}
 	t := a.newTable(columns...)
 	for i := range queues {
 		s := &queues[i]
-		row := []any{s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), s.Status(), amqpName(s.Topic)}
+		row := []any{s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), orDash(s.Retrying), s.Status(), amqpName(s.Topic)}
 		t.Row(row[:len(columns)]...)
 	}
 	return t.Write(a.stdout)

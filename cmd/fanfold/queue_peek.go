@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/printable"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -34,7 +36,9 @@ lock a job or count as a delivery.`,
 		ValidArgsFunction: a.completeQueues,
 	}
 	queue := addQueueGroup(a, cmd)
-	cmd.Flags().StringSliceVar(&states, "state", peekStates, "show only jobs in this `state`: ready, locked, delayed, blocked or dead (repeatable)")
+	// The delayed state includes the retrying jobs, and brokers of 0.6 would refuse that name.
+	all := slices.DeleteFunc(jobs.States(), func(state string) bool { return state == queuewire.Retrying })
+	cmd.Flags().StringSliceVar(&states, "state", all, "show only jobs in this `state`: ready, locked, delayed, retrying, blocked or dead (repeatable)")
 	cmd.Flags().IntVarP(&most, "count", "n", most, "maximum `number` of jobs to show")
 	// The error is a flag that does not exist, and it was just added.
 	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(peekStates, cobra.ShellCompDirectiveNoFileComp))

@@ -46,8 +46,7 @@ published twice.`,
 	cmd.Flags().StringVar(&r.Reason, "reason", "", "redrive only dead letters whose reason contains this `text`")
 	cmd.Flags().StringVar(&key, "key", "", "redrive only dead letters with this `key`")
 	cmd.Flags().StringVar(&r.From, "from", "", "`queue` to read dead letters from: a former or restored dead-letter topic, or one of several AMQP targets")
-	cmd.Flags().IntVarP(&r.Most, "count", "n", 0, "maximum `number` of jobs (default: all)")
-	cmd.Flags().Float64Var(&r.Rate, "rate", 0, "`number` of jobs per second (default: unlimited)")
+	checkSteps := addStepFlags(cmd, &r.Steps)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "only show how many jobs would be redriven")
 	cmd.Flags().BoolVar(&r.Republish, "republish", false, "publish a copy if the original record is gone, even though every group on the topic receives it")
@@ -56,11 +55,8 @@ published twice.`,
 		if r.Queue = queue(args[0]); cmd.Flags().Changed("key") {
 			r.Key = append([]byte{}, key...)
 		}
-		if cmd.Flags().Changed("count") && r.Most < 1 {
-			return usagef("--count must be at least 1")
-		}
-		if cmd.Flags().Changed("rate") && !(r.Rate >= 0.001 && r.Rate <= 1e6) {
-			return usagef("--rate must be from 0.001 to 1000000 jobs a second")
+		if err := checkSteps(); err != nil {
+			return err
 		}
 		if err := a.confirmed(cmd.Context(), yes || r.DryRun, fmt.Sprintf("Deliver the dead letters of %s again?", r.Queue), "nothing was redriven"); err != nil {
 			return err
@@ -70,6 +66,21 @@ published twice.`,
 		})
 	}
 	return cmd
+}
+
+// addStepFlags adds --count and --rate to a command that changes many jobs, and returns the check of their values.
+func addStepFlags(cmd *cobra.Command, s *jobs.Steps) (check func() error) {
+	cmd.Flags().IntVarP(&s.Most, "count", "n", 0, "maximum `number` of jobs (default: all)")
+	cmd.Flags().Float64Var(&s.Rate, "rate", 0, "`number` of jobs per second (default: unlimited)")
+	return func() error {
+		if cmd.Flags().Changed("count") && s.Most < 1 {
+			return usagef("--count must be at least 1")
+		}
+		if cmd.Flags().Changed("rate") && !(s.Rate >= 0.001 && s.Rate <= 1e6) {
+			return usagef("--rate must be from 0.001 to 1000000 jobs a second")
+		}
+		return nil
+	}
 }
 
 func (a *app) redrive(ctx context.Context, c *admin.Client, r *jobs.Redrive, asJSON bool) error {

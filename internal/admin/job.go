@@ -42,7 +42,8 @@ func (c *Client) callAboutJobs(ctx context.Context, q Queue, call queuewire.Call
 // JobInGroup is what one group does with a job, in JSON.
 type JobInGroup struct {
 	Group       string             `json:"group"`
-	State       string             `json:"state"` // ready, locked, delayed, blocked, dead or finished
+	State       string             `json:"state"`              // ready, locked, delayed, blocked, dead or finished
+	Retrying    bool               `json:"retrying,omitempty"` // it is delayed, and waits for a retry
 	Deliveries  int16              `json:"deliveries"`
 	Until       int64              `json:"until,omitempty"` // when a lock or a delay ends, in ms since 1970
 	Member      string             `json:"member_id,omitempty"`
@@ -57,6 +58,7 @@ type JobInGroup struct {
 type ShownJob struct {
 	Name queuewire.JobName `json:"job"`
 	JobInGroup
+	Task   string       `json:"task,omitempty"`
 	Record *Record      `json:"record,omitempty"`
 	Others []JobInGroup `json:"other_groups,omitempty"`
 	Notes  []string     `json:"notes,omitempty"`
@@ -72,6 +74,11 @@ func ShownJobOf(j *queuewire.Job) *ShownJob {
 	}
 	if j.Record != nil {
 		shown.Record = new(recordOfJob(j))
+		for _, h := range j.Record.Headers {
+			if h.Key == queuewire.HeaderTask {
+				shown.Task = string(h.Value)
+			}
+		}
 	}
 	return shown
 }
@@ -92,7 +99,7 @@ func recordOfJob(j *queuewire.Job) Record {
 func inGroup(s *queuewire.JobState) JobInGroup {
 	return JobInGroup{
 		Group: s.Group, State: s.State.String(), Deliveries: s.Deliveries, Until: s.UntilMillis, Member: s.Member, Worker: jobs.WorkerOf(s),
-		WaitsFor: s.WaitsFor, LastFailure: s.Failure, DeadLetter: s.DeadLetter, History: s.History,
+		WaitsFor: s.WaitsFor, LastFailure: s.Failure, DeadLetter: s.DeadLetter, History: s.History, Retrying: s.Retrying,
 	}
 }
 

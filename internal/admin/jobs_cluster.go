@@ -145,7 +145,7 @@ func (k remoteCluster) Runs(ctx context.Context, q Queue, of queuewire.RunsOf) (
 	if err != nil {
 		return nil, withCause(err)
 	}
-	return jobs.RunsIn(&d, of.Partition)
+	return jobs.RunsIn(&d, of)
 }
 
 func (k remoteCluster) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, error) {

@@ -15,12 +15,13 @@ import (
 type QueuedRecord struct {
 	Name queuewire.JobName `json:"job"`
 
-	State      string `json:"state"` // ready, locked, delayed, blocked or dead
+	State      string `json:"state"`              // ready, locked, delayed, blocked or dead
+	Retrying   bool   `json:"retrying,omitempty"` // it is delayed, and waits for a retry
 	Deliveries int16  `json:"deliveries"`
 	Until      *int64 `json:"until,omitempty"`      // when a lock or a delay ends, in ms since 1970
 	Member     string `json:"member_id,omitempty"`  // who has it
 	Worker     string `json:"worker,omitempty"`     // the same for people
-	Reason     string `json:"reason,omitempty"`     // why it is dead, or what it waits for
+	Reason     string `json:"reason,omitempty"`     // what it waits for, or else its last error
 	DeadTopic  string `json:"dead_topic,omitempty"` // where its dead letter is
 	DeadPart   *int32 `json:"dead_partition,omitempty"`
 	DeadOffset *int64 `json:"dead_offset,omitempty"`
@@ -34,7 +35,7 @@ func QueuedRecordsOf(all []queuewire.Job) []QueuedRecord {
 		j, r := &all[i], &records[i]
 		*r = QueuedRecord{
 			Name: j.Name, State: j.State.String(), Deliveries: j.Deliveries, Member: j.Member, Worker: j.Worker,
-			Reason: cmp.Or(j.WaitsFor, j.Failure), Record: recordOfJob(j),
+			Reason: cmp.Or(j.WaitsFor, j.Failure), Record: recordOfJob(j), Retrying: j.Retrying,
 		}
 		if j.UntilMillis != 0 {
 			r.Until = &j.UntilMillis

@@ -87,6 +87,8 @@ const (
 	Due       LeaderCall[ViewRequest, ViewAnswer]        = 202 // View, with the delayed records in the order in which they are due
 	// RestoreHistories gives redriven jobs the histories of their dead letters. It needs feature level 13.
 	RestoreHistories LeaderCall[HistoriesRequest, Done] = 203
+	// RetryNow ends the backoff of retrying jobs. It needs feature level 14.
+	RetryNow LeaderCall[JobsRequest, ResultAnswer] = 204
 )
 
 // Members asks the coordinator of a share group for them.
@@ -166,6 +168,7 @@ var names = [256]string{
 	WouldRemove:         "would remove",
 	Due:                 "due",
 	RestoreHistories:    "restore histories",
+	RetryNow:            "retry now",
 	MirrorOp:            "mirror op",
 	AdoptCopy:           "adopt copy",
 }

@@ -52,14 +52,15 @@ type ViewRequest struct {
 	Key
 	From    int64
 	MaxRuns int
+	Listing int8 // a queuewire.Listing
 }
 
 func (q ViewRequest) pack() frame {
-	return frame{key: q.Key, offset: q.From, number: int64(q.MaxRuns)}
+	return frame{key: q.Key, offset: q.From, number: int64(q.MaxRuns), millis: int64(q.Listing)}
 }
 
 func (ViewRequest) unpack(f frame) ViewRequest {
-	return ViewRequest{f.key, f.offset, int(f.number)}
+	return ViewRequest{f.key, f.offset, int(f.number), int8(f.millis)}
 }
 
 // ViewAnswer answers a ViewRequest.

@@ -60,7 +60,12 @@ func (s *Service) Progress(ctx context.Context, k share.Key) (Progress, error) {
 // Peek returns what a group does with the records from an offset on, in at most that many runs,
 // as queuewire encodes it. The view is empty if the group has not begun with the partition.
 func (s *Service) Peek(ctx context.Context, k share.Key, from int64, runs int) ([]byte, error) {
-	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.View, peercall.ViewRequest{Key: peercall.Key(k), From: from, MaxRuns: runs})
+	return s.ListRuns(ctx, k, from, runs, queuewire.WithoutErrors)
+}
+
+// ListRuns is Peek with a choice of the runs and their details.
+func (s *Service) ListRuns(ctx context.Context, k share.Key, from int64, runs int, listing queuewire.Listing) ([]byte, error) {
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.View, peercall.ViewRequest{Key: peercall.Key(k), From: from, MaxRuns: runs, Listing: int8(listing)})
 	return a.View, err
 }
 
@@ -282,7 +287,7 @@ func (s *Service) answerView(ctx context.Context, req peercall.ViewRequest, r no
 	if p == nil {
 		return peercall.ViewAnswer{View: queuewire.Encode(queuewire.View{})}, err
 	}
-	v, err := p.View(ctx, req.From, req.MaxRuns)
+	v, err := p.List(ctx, req.From, req.MaxRuns, queuewire.Listing(req.Listing))
 	return peercall.ViewAnswer{HighWatermark: r.HighWatermark(), View: queuewire.Encode(v)}, err
 }
 

@@ -28,6 +28,12 @@ const NotAloneLevel = 14
 // WithdrawsAlone reports whether the cluster has reached NotAloneLevel.
 func (s *Service) WithdrawsAlone() bool { return s.node.Image().FeatureLevel() >= NotAloneLevel }
 
+// RetryNowLevel is the feature level from which a node may send peercall.RetryNow.
+const RetryNowLevel = 14
+
+// CanRetryNow reports whether the cluster has reached RetryNowLevel.
+func (s *Service) CanRetryNow() bool { return s.node.Image().FeatureLevel() >= RetryNowLevel }
+
 // historiesTogether keeps a call below 1 MiB.
 const historiesTogether = 250
 

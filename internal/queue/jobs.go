@@ -24,6 +24,7 @@ import (
 type jobsResult struct {
 	States  []queuewire.JobState `json:"states"`
 	Changed bool                 `json:"changed,omitempty"`
+	Retried int64                `json:"retried,omitempty"`
 
 	stored bool // a write has shown that this node leads
 }
@@ -44,6 +45,13 @@ func (s *Service) ChangeJob(ctx context.Context, req peercall.ChangeJobRequest) 
 		return state, false, err
 	}
 	return r.States[0], r.Changed, nil
+}
+
+// RetryNow ends the backoff of those of the jobs that wait for a retry, and returns their number. It needs CanRetryNow.
+func (s *Service) RetryNow(ctx context.Context, k share.Key, offsets []int64) (int64, error) {
+	a, err := peercall.AwaitLeader(ctx, s.peers, peercall.RetryNow, peercall.JobsRequest{Key: peercall.Key(k), Offsets: offsets})
+	r, err := jobsResultOf(a, err, 0)
+	return r.Retried, err
 }
 
 // Hold begins or ends the hold of a record (queuewire.Hold).
@@ -93,7 +101,14 @@ func (s *Service) answerChangeJob(ctx context.Context, req peercall.ChangeJobReq
 	}
 	return s.answerAboutJobs(ctx, req.Key, r, func(p *sharehub.Partition) (jobsResult, error) {
 		state, changed, err := p.ChangeJob(ctx, req.Offset, change)
-		return jobsResult{[]queuewire.JobState{state}, changed, changed && change.Action != queuewire.HoldJob}, err
+		return jobsResult{States: []queuewire.JobState{state}, Changed: changed, stored: changed && change.Action != queuewire.HoldJob}, err
+	})
+}
+
+func (s *Service) answerRetryNow(ctx context.Context, req peercall.JobsRequest, r node.Replica) (peercall.ResultAnswer, error) {
+	return s.answerAboutJobs(ctx, req.Key, r, func(p *sharehub.Partition) (jobsResult, error) {
+		retried, err := p.RetryNow(ctx, req.Offsets)
+		return jobsResult{Retried: retried, stored: retried > 0}, err
 	})
 }
 

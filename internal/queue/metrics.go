@@ -18,7 +18,7 @@ type shareMetrics struct {
 	priority *prometheus.Desc
 
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
-	limited, duplicates                           *prometheus.Desc
+	limited, retrying, duplicates                 *prometheus.Desc
 	spared, sparedFrom                            *prometheus.Desc
 	removed, dropped, refused                     *prometheus.Desc
 }
@@ -43,6 +43,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 		refused:    desc("fanfold_share_refused_total", "Records that were not stored because the queue was full.", "group", "topic"),
 		work:       desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
 		limited:    desc("fanfold_share_limited_records", "Ready records that wait for a limit of rate or concurrency.", "group", "topic"),
+		retrying:   desc("fanfold_share_retrying_records", "Delayed records that wait for a retry after an unsuccessful attempt.", "group", "topic"),
 		duplicates: desc("fanfold_share_duplicates_total", "Records that were not delivered because another one has their id.", "group", "topic"),
 		spared:     desc("fanfold_share_spared_bytes", "About how many bytes of finished records stay on disk only because a share group has not finished with an earlier one.", "group", "topic", "partition"),
 		sparedFrom: desc("fanfold_share_spared_from_offset", "The offset of the oldest unfinished record, which keeps these bytes.", "group", "topic", "partition"),
@@ -52,7 +53,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 
 // Describe names the metrics (prometheus.Collector).
 func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.spared, m.sparedFrom, m.removed, m.dropped, m.refused} {
+	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.retrying, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.spared, m.sparedFrom, m.removed, m.dropped, m.refused} {
 		ch <- d
 	}
 }
@@ -72,6 +73,7 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 			sum.Ready += s.Ready
 			sum.Locked += s.Locked
 			sum.Delayed += s.Delayed
+			sum.Retrying += s.Retrying
 			sum.Blocked += s.Blocked
 			sum.Dead += s.Dead
 			sum.Limited += s.Limited
@@ -99,6 +101,7 @@ func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string,
 	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
 		ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
 	}
+	ch <- prometheus.MustNewConstMetric(m.retrying, prometheus.GaugeValue, float64(s.Retrying), group, topic)
 	if s.Priority > 0 {
 		ch <- prometheus.MustNewConstMetric(m.priority, prometheus.GaugeValue, float64(s.Priority), group, topic)
 	}

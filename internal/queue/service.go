@@ -136,6 +136,7 @@ func New(cfg Config) *Service {
 	peercall.HandleAsLeader(s.peers, peercall.Jobs, waiting(s, s.answerJobs))
 	peercall.HandleAsLeader(s.peers, peercall.ChangeJob, waiting(s, s.answerChangeJob))
 	peercall.HandleAsLeader(s.peers, peercall.RestoreHistories, waiting(s, s.answerRestoreHistories))
+	peercall.HandleAsLeader(s.peers, peercall.RetryNow, waiting(s, s.answerRetryNow))
 	peercall.HandleAsLeader(s.peers, peercall.Due, waiting(s, s.answerDue))
 	peercall.HandleAsLeader(s.peers, peercall.Members, waiting(s, s.answerMembers))
 	peercall.HandleAsLeader(s.peers, peercall.WouldRemove, waiting(s, s.removals().Answer))

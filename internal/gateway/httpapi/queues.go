@@ -194,16 +194,17 @@ func (r *request) remove() error {
 
 // listed is a queue in a list.
 type listed struct {
-	Topic   string `json:"topic"`
-	Group   string `json:"group"`
-	Paused  bool   `json:"paused"`
-	Ready   *int64 `json:"ready"`
-	Locked  *int64 `json:"locked"`
-	Delayed *int64 `json:"delayed"`
-	Blocked *int64 `json:"blocked"`
-	Oldest  *int64 `json:"oldest_timestamp"`
-	Warning string `json:"warning,omitempty"`
-	NoTopic bool   `json:"without_topic,omitempty"`
+	Topic    string `json:"topic"`
+	Group    string `json:"group"`
+	Paused   bool   `json:"paused"`
+	Ready    *int64 `json:"ready"`
+	Locked   *int64 `json:"locked"`
+	Delayed  *int64 `json:"delayed"`
+	Retrying *int64 `json:"retrying"`
+	Blocked  *int64 `json:"blocked"`
+	Oldest   *int64 `json:"oldest_timestamp"`
+	Warning  string `json:"warning,omitempty"`
+	NoTopic  bool   `json:"without_topic,omitempty"`
 
 	Stall *queuewire.Stall `json:"stall,omitempty"`
 }
@@ -226,7 +227,7 @@ func (r *request) list() error {
 	}{Queues: make([]listed, len(queues))}
 	for i := range queues {
 		q := &queues[i]
-		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall}
+		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Retrying, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall}
 		for _, p := range q.Partitions {
 			if p.Note != "" {
 				page.Queues[i].Warning = p.NotCounted()

@@ -45,6 +45,7 @@ var routes = []route{
 	{"GET", "/v1/queues/{name}/messages", []string{"group", "state", "max"}, 0, reading((*request).peek)},
 	{"POST", "/v1/queues/{name}/purge", []string{"group", "dead"}, 0, (*request).purge},
 	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key", "from", "republish"}, 0, (*request).redrive},
+	{"POST", "/v1/queues/{name}/retry-now", []string{"group", "q", "reason", "key", "max", "after", "dry_run"}, 0, (*request).retryNow},
 	{"GET", "/v1/queues/{name}/jobs", []string{"group", "q", "id", "key", "state", "max", "after"}, 0, reading((*request).findJobs)},
 	{"GET", "/v1/jobs/{job}", inGroup, 0, reading(onJob(queuewire.ShowJob))},
 	{"DELETE", "/v1/jobs/{job}", []string{"group", "from"}, 0, onJob(queuewire.DeleteJob)},

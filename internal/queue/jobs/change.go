@@ -19,6 +19,8 @@ import (
 type Action struct {
 	// Redrive gives dead jobs back to their queue. Other groups of the topic do not get them again.
 	Redrive bool
+	// RetryNow ends the backoff of retrying jobs. The Cluster must be a Node.
+	RetryNow bool
 	// Republish allows publishing a copy of a record that is no longer in the topic, even if other groups would
 	// receive the copy too.
 	Republish bool
@@ -67,10 +69,17 @@ func Change(ctx context.Context, c Cluster, s Selection, a Action, at queuewire.
 		}
 		apply = func(jobs []Job) error { return d.redrive(ctx, jobs, &changed) }
 	}
+	if a.RetryNow {
+		n, err := beginRetryNow(ctx, c, s.Queue)
+		if err != nil {
+			return changed, err
+		}
+		apply = func(jobs []Job) error { return a.retryNow(ctx, n, s.Queue, jobs, &changed) }
+	}
 	if at.After != nil {
 		s.Ends, s.TopicID = at.Ends, at.TopicID
 	}
-	page, err := Find(ctx, c, Query{Selection: s, Cursor: at.After, Most: min(cmp.Or(most, step), step)})
+	page, err := Find(ctx, c, Query{Selection: s, Cursor: at.After, Most: min(cmp.Or(most, step), step), maxRuns: largePage})
 	if errors.Is(err, ErrOtherTopic) && at.After != nil {
 		err = errTopicsChanged
 	}
@@ -78,6 +87,9 @@ func Change(ctx context.Context, c Cluster, s Selection, a Action, at queuewire.
 		return changed, err
 	}
 	changed.In = holder.Topic
+	if page.Shortened {
+		changed.Note = ShortenedNote
+	}
 	if targets.hidden != nil {
 		changed.Note = "some dead letters may stay: " + targets.hidden.Error()
 	}
@@ -106,6 +118,8 @@ func (s *Selection) topicsToChange(ctx context.Context, c Cluster, a *Action) (d
 	switch {
 	case !s.Dead && a.Redrive:
 		return deadLetterTargets{}, invalid("only dead jobs can be redriven")
+	case a.RetryNow && !s.onlyRetrying():
+		return deadLetterTargets{}, invalid("only retrying jobs can be retried now")
 	case !s.Dead:
 		return deadLetterTargets{topics: []string{s.Queue.Topic}}, nil
 	case a.Everywhere:

@@ -175,7 +175,8 @@ func ViewOf(p *queuewire.Partition) (*queuewire.View, error) {
 }
 
 // RunsIn returns the runs in the answer to a queuewire.Describe that asks for those of a partition.
-func RunsIn(d *queuewire.Described, partition int32) ([]queuewire.Run, error) {
+func RunsIn(d *queuewire.Described, of queuewire.RunsOf) ([]queuewire.Run, error) {
+	partition := of.Partition
 	if len(d.Partitions) != 1 {
 		return nil, fmt.Errorf("%s has not begun with partition %d", d.Queue, partition)
 	}
@@ -186,6 +187,9 @@ func RunsIn(d *queuewire.Described, partition int32) ([]queuewire.Run, error) {
 	if v == nil || err != nil {
 		return nil, err
 	}
+	if v.RetryingUnknown && of.Listing == queuewire.OnlyFailed {
+		return nil, errRetryingUnknown
+	}
 	return v.Runs, nil
 }
 
@@ -194,13 +198,19 @@ const runsPerRequest = 1000
 
 // EachRun calls do for each unfinished run of a partition, starting at offset from, until do returns false.
 func EachRun(ctx context.Context, c Cluster, q Queue, partition int32, from int64, do func(queuewire.Run) (keepGoing bool)) error {
+	return eachListed(ctx, c, q, queuewire.RunsOf{Partition: partition, From: from}, do)
+}
+
+// eachListed is EachRun with a choice of the listing.
+func eachListed(ctx context.Context, c Cluster, q Queue, of queuewire.RunsOf, do func(queuewire.Run) (keepGoing bool)) error {
+	of.Most = runsPerRequest
 	for {
-		runs, err := c.Runs(ctx, q, queuewire.RunsOf{Partition: partition, From: from, Most: runsPerRequest})
+		runs, err := c.Runs(ctx, q, of)
 		for _, run := range runs {
 			if !do(run) {
 				return nil
 			}
-			from = run.Last + 1
+			of.From = run.Last + 1
 		}
 		if len(runs) < runsPerRequest {
 			return err

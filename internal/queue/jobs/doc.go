@@ -10,6 +10,8 @@
 //	find.go, find_….go          pages of jobs; peek.go and search.go put pages together
 //	change.go, steps.go         one step of a change; package steps has the loop
 //	redrive.go, hold.go         how a dead job comes back, once
+//	retry_now.go                ending the backoff of retrying jobs
+//	frequent.go                 a queue's most frequent errors; error_groups.go decides which are similar
 //	copies.go                   what is published if its record is gone
 //	holders.go                  which topics have the dead letters of a queue
 //	single.go, single_dead.go   one job by its name; dead_find.go looks for its dead letter

@@ -24,6 +24,7 @@ import (
 //	/ord-\d+/                 a regular expression, in the same places
 //	key:ada  error:/5\d\d/    the same in one place: key, value, header or error
 //	user.id=7                 a field of a key or value in JSON, or a header, has exactly this value
+//	task:send_email           the job calls exactly this task
 //	key=ada                   the key is exactly this
 //
 // It is not a scripting language: the time that it takes grows only with the size of a record.
@@ -40,6 +41,9 @@ type term struct {
 
 	// field and equals are the two sides of a field=value term. For other terms, field is empty.
 	field, equals string
+
+	// task is the name in a task:NAME term. A record that calls no task is searched for the text of the whole term.
+	task string
 }
 
 var filterPlaces = []string{"key", "value", "header", "error"}
@@ -80,6 +84,9 @@ func parseTerm(word string, limit *pattern.Limit) (t term, err error) {
 	if m := fieldTerm.FindStringSubmatch(word); m != nil {
 		return term{field: m[1], equals: unquoted(m[2])}, nil
 	}
+	if name, found := strings.CutPrefix(word, "task:"); found {
+		t.task = unquoted(name)
+	}
 	if place, rest, found := strings.Cut(word, ":"); found && rest != "" && slices.Contains(filterPlaces, place) {
 		t.place, word = place, rest
 	}
@@ -112,9 +119,31 @@ func (f *Filter) Match(ctx context.Context, r *kgo.Record, reason string) bool {
 	return true
 }
 
+// readsErrors reports whether a job's error can decide the result. f may be nil.
+func (f *Filter) readsErrors() bool {
+	return f != nil && slices.ContainsFunc(f.terms, func(t term) bool { return t.readsErrors() })
+}
+
+func (t *term) readsErrors() bool { return t.task == "" && (t.place == "" || t.place == "error") }
+
+// couldMatch reports whether a record passes all terms except those that search an error for text.
+func (f *Filter) couldMatch(ctx context.Context, r *kgo.Record, reason string) bool {
+	for i := range f.terms {
+		t := &f.terms[i]
+		searchesError := t.field == "" && t.readsErrors()
+		if !searchesError && !t.match(ctx, r, reason) {
+			return false
+		}
+	}
+	return true
+}
+
 func (t *term) match(ctx context.Context, r *kgo.Record, reason string) bool {
 	if t.field != "" {
 		return t.matchField(r, reason)
+	}
+	if t.task != "" && TaskOf(r) != "" {
+		return TaskOf(r) == t.task
 	}
 	in := func(place string, b []byte) bool {
 		return (t.place == "" || t.place == place) && len(b) > 0 && ctx.Err() == nil && t.textIn(ctx, b)

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -26,7 +27,7 @@ type Selection struct {
 
 	// Key selects the jobs with this key. If it is nil, any key matches.
 	Key []byte
-	// Reason selects the dead jobs whose reason contains this text, ignoring case.
+	// Reason selects the jobs whose last error contains this text, ignoring case.
 	Reason string
 	// Filter is an optional search filter.
 	Filter *Filter
@@ -51,22 +52,38 @@ func (s *Selection) wants(state queuewire.State) bool {
 	return len(s.States) == 0 || slices.Contains(s.States, state.String())
 }
 
+// wantsJob is wants for a job that may be retrying.
+func (s *Selection) wantsJob(state queuewire.State, retrying bool) bool {
+	return s.wants(state) || retrying && slices.Contains(s.States, queuewire.Retrying)
+}
+
+// onlyRetrying reports whether the selection has no jobs other than retrying ones.
+func (s *Selection) onlyRetrying() bool { return slices.Equal(s.States, []string{queuewire.Retrying}) }
+
 // readsRecords reports whether the records decide which jobs are selected, and not only their states.
 func (s *Selection) readsRecords() bool {
 	return s.Dead || s.Key != nil || s.Reason != "" || s.Match != nil || s.Filter != nil && len(s.Filter.terms) > 0
 }
 
-func (s *Selection) matches(ctx context.Context, j *Job) bool {
-	switch {
-	case s.Key != nil && (j.Record.Key == nil || !bytes.Equal(j.Record.Key, s.Key)):
-		return false
-	case s.Reason != "" && (j.Letter == nil || !strings.Contains(strings.ToLower(j.Letter.reason), strings.ToLower(s.Reason))):
-		return false
-	case s.Filter != nil && !s.Filter.Match(ctx, j.Record, j.Reason()):
-		return false
+// matches reports whether a job is selected, apart from its state. unsure means that the job is left out only because of
+// its error, of which a part is missing.
+func (s *Selection) matches(ctx context.Context, j *Job) (selected, unsure bool) {
+	if s.Key != nil && (j.Record.Key == nil || !bytes.Equal(j.Record.Key, s.Key)) {
+		return false, false
 	}
-	return s.Match == nil || s.Match(j)
+	failure := j.Failure
+	if j.Letter != nil {
+		failure = j.Letter.reason
+	}
+	hasReason := s.Reason == "" || strings.Contains(strings.ToLower(failure), strings.ToLower(s.Reason))
+	if hasReason && (s.Filter == nil || s.Filter.Match(ctx, j.Record, cmp.Or(j.Failure, j.WaitsFor))) {
+		return s.Match == nil || s.Match(j), false
+	}
+	return false, queuewire.IsShortened(failure) && (s.Filter == nil || s.Filter.couldMatch(ctx, j.Record, failure))
 }
+
+// ShortenedNote explains Page.Shortened.
+const ShortenedNote = "Some jobs did not match, but only a part of their error is stored. To include them, search for the first words of the error."
 
 // Order is in which order Find returns jobs.
 type Order int8
@@ -103,6 +120,9 @@ type Query struct {
 	Within time.Duration
 	// Partial reports a leaderless partition in Page.Problems instead of waiting long for it.
 	Partial bool
+
+	// maxRuns replaces maxScannedRuns unless it is zero.
+	maxRuns int
 }
 
 // A Page is what Find has found, and how far it got. Its Records are not set.
@@ -111,6 +131,9 @@ type Page struct {
 	Jobs []Job
 	// Ends is the value for Selection.Ends that excludes jobs published after this page.
 	Ends Cursor
+
+	// Shortened is true if a job was left out that the missing part of its error might have selected.
+	Shortened bool
 
 	from Cursor
 	// priority is the highest priority among the queue's ready jobs.

@@ -14,13 +14,30 @@ import (
 func findNewest(ctx context.Context, n Node, q *Query) (*Page, error) {
 	scan := q.scan(q.Queue.Topic)
 	scan.From, scan.Backward = queuewire.Position{Kind: queuewire.AtEnd}, true
-	scan.Match = func(r *kgo.Record) bool { return q.matches(ctx, &Job{Name: nameOf(r), Record: r}) }
+	needsErrors := q.Filter.readsErrors() || q.onlyRetrying()
+	failed := failedRuns{n: n, queue: q.Queue, windows: map[int32]*failedWindow{}}
+	shortened := false
+	scan.Match = func(r *kgo.Record) bool {
+		job := Job{Name: nameOf(r), Record: r}
+		if needsErrors {
+			run := failed.at(ctx, r.Partition, r.Offset)
+			if q.onlyRetrying() && !run.Retrying {
+				return false
+			}
+			job.Failure = run.Failure
+		}
+		selected, unsure := q.matches(ctx, &job)
+		shortened = shortened || unsure
+		return selected
+	}
 	scanned, err := ScanRecords(ctx, n, scan)
 	if err != nil {
 		return nil, err
 	}
 	page := &Page{ScanPage: *scanned, Jobs: make([]Job, len(scanned.Records))}
 	page.Records = nil
+	page.Shortened = shortened
+	page.Problems = append(page.Problems, failed.problems...)
 	all := make([]*Job, len(page.Jobs))
 	for i, r := range scanned.Records {
 		page.Jobs[i] = Job{Name: nameOf(r), Record: r}
@@ -29,7 +46,7 @@ func findNewest(ctx context.Context, n Node, q *Query) (*Page, error) {
 	if err := askStates(ctx, n, q.Queue, all); err != nil {
 		return nil, err
 	}
-	page.Jobs = slices.DeleteFunc(page.Jobs, func(j Job) bool { return !q.wants(j.State) })
+	page.Jobs = slices.DeleteFunc(page.Jobs, func(j Job) bool { return !q.wantsJob(j.State, j.Retrying) })
 	return page, nil
 }
 

@@ -37,15 +37,21 @@ func findOldest(ctx context.Context, c Cluster, q *Query) (*Page, error) {
 			scan.Spans = append(scan.Spans, Span{partition, run.First, run.Last})
 		}
 	}
+	shortened := false
 	scan.Match = func(r *kgo.Record) bool {
 		job, ok := f.jobOf(r)
-		return ok && q.matches(ctx, &job)
+		if !ok {
+			return false
+		}
+		selected, unsure := q.matches(ctx, &job)
+		shortened = shortened || unsure
+		return selected
 	}
 	scanned, err := scan.page(ctx, c, log)
 	if err != nil {
 		return nil, err
 	}
-	page := &Page{ScanPage: *scanned, Ends: q.Ends, from: q.Cursor, priority: f.priority}
+	page := &Page{ScanPage: *scanned, Ends: q.Ends, Shortened: shortened, from: q.Cursor, priority: f.priority}
 	page.Records = nil
 	page.Before += f.before
 	page.After += f.after
@@ -94,6 +100,8 @@ func (f *pageRuns) gatherAll(ctx context.Context, c Cluster, source *Facts) erro
 		case p.Failure != nil || p.Start < 0: // the partition has failed, or the group has not started reading it
 		case v == nil:
 			return errors.New("cannot list jobs: these brokers do not report record states (Fanfold 0.5 or later is required)")
+		case v.RetryingUnknown && f.onlyRetrying():
+			return errRetryingUnknown
 		default:
 			f.priority = max(f.priority, v.Priority)
 			if g := f.forPartition(p.Partition, p.Start); g != nil {
@@ -117,6 +125,9 @@ func (f *pageRuns) wanted(n *queuewire.Counts) (sum int64) {
 		if f.wants(state) {
 			sum += jobs
 		}
+	}
+	if slices.Contains(f.States, queuewire.Retrying) && !f.wants(queuewire.Delayed) {
+		sum += n.Retrying
 	}
 	return sum
 }
@@ -165,8 +176,12 @@ func (g *partitionRuns) gather(ctx context.Context, c Cluster, q Queue, left int
 		return nil
 	}
 	runs := 0
-	return EachRun(ctx, c, q, g.partition, g.start, func(run queuewire.Run) (keepGoing bool) {
-		if g.wants(run.State) {
+	of := queuewire.RunsOf{Partition: g.partition, From: g.start, Listing: queuewire.WithErrors}
+	if g.onlyRetrying() {
+		of.Listing = queuewire.OnlyFailed
+	}
+	return eachListed(ctx, c, q, of, func(run queuewire.Run) (keepGoing bool) {
+		if g.wantsJob(run.State, run.Retrying) {
 			left -= run.Last - run.First + 1
 		}
 		runs++
@@ -183,7 +198,7 @@ func (g *partitionRuns) add(run queuewire.Run) (keepGoing bool) {
 	switch size := run.Last - run.First + 1; {
 	case size <= 0:
 		return false
-	case !g.wants(run.State):
+	case !g.wantsJob(run.State, run.Retrying):
 	case g.only != nil:
 		for _, s := range g.only {
 			if one := run; run.First <= s.First && s.First <= run.Last {
@@ -217,7 +232,7 @@ func (g *partitionRuns) hasEnough(runs int) bool {
 		return g.ahead > 0
 	}
 	// If every record is a job that matches, one more than a page of them is enough.
-	return runs >= maxScannedRuns || !g.readsRecords() && g.ahead > int64(g.Most)
+	return runs >= cmp.Or(g.maxRuns, maxScannedRuns) || !g.readsRecords() && g.ahead > int64(g.Most)
 }
 
 // jobOf returns the job of a record that is in one of the runs. ok is false for a dead letter of another queue.

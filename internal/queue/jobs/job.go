@@ -45,6 +45,7 @@ type Job struct {
 func jobIn(q Queue, r *kgo.Record, run *queuewire.Run) Job {
 	j := Job{Name: nameOf(r), Record: r, locked: run.State == queuewire.Locked}
 	j.JobState = queuewire.JobState{Group: q.Group, State: run.State, Deliveries: run.Deliveries, Member: run.Member, Worker: run.Worker}
+	j.Retrying = run.Retrying
 	if !run.Until.IsZero() {
 		j.UntilMillis = run.Until.UnixMilli()
 	}
@@ -52,6 +53,7 @@ func jobIn(q Queue, r *kgo.Record, run *queuewire.Run) Job {
 		j.Failure = run.Reason
 	} else {
 		j.WaitsFor = run.Reason
+		j.Failure = run.Failure
 	}
 	return j
 }
@@ -91,8 +93,18 @@ func (j *Job) Published() int64 {
 	return j.Record.Timestamp.UnixMilli()
 }
 
-// Reason returns what a job of a page waits for, or why it is dead.
+// Reason returns what a job of a page waits for, or else its last error.
 func (j *Job) Reason() string { return cmp.Or(j.WaitsFor, j.Failure) }
+
+// TaskOf returns the name of the task that a record calls, or "".
+func TaskOf(r *kgo.Record) (name string) {
+	for _, h := range r.Headers {
+		if h.Key == queuewire.HeaderTask {
+			name = string(h.Value)
+		}
+	}
+	return name
+}
 
 // WorkerOf returns a readable name for the worker that has locked a job.
 func WorkerOf(s *queuewire.JobState) string {

@@ -90,7 +90,8 @@ func (f *Search) Run(ctx context.Context, n Node, log *Log) (*queuewire.FoundJob
 		}
 	}
 	parts := len(dead) + 1
-	if !slices.ContainsFunc([]queuewire.State{queuewire.Ready, queuewire.Locked, queuewire.Delayed, queuewire.Blocked, queuewire.Finished}, wanted.wants) {
+	isAlive := func(state string) bool { return state != queuewire.Dead.String() }
+	if len(f.ask.States) > 0 && !slices.ContainsFunc(f.ask.States, isAlive) {
 		parts--
 	}
 	for first := true; f.at.part < parts && (first || f.canAddMore()); first = false {
@@ -98,7 +99,7 @@ func (f *Search) Run(ctx context.Context, n Node, log *Log) (*queuewire.FoundJob
 		if f.at.part < len(dead) {
 			err = f.searchDead(ctx, dead[f.at.part])
 		} else {
-			err = f.searchTopic(ctx)
+			err = f.searchTopic(ctx, dead)
 		}
 		if err != nil {
 			return nil, err
@@ -141,6 +142,9 @@ func (f *Search) advance(found *Page, next Cursor, left int64) {
 	for _, problem := range found.Problems {
 		f.note("Not searched: " + problem.Error() + ".")
 	}
+	if found.Shortened {
+		f.note(ShortenedNote)
+	}
 	if left == 0 || slices.Equal(next, f.at.offsets) {
 		f.at.part++
 		next, left = nil, 0
@@ -177,7 +181,8 @@ func (f *Search) searchDead(ctx context.Context, topic string) error {
 	return nil
 }
 
-func (f *Search) searchTopic(ctx context.Context) error {
+// searchTopic searches the queue's own topic. dead lists the dead-letter topics that the earlier parts were for.
+func (f *Search) searchTopic(ctx context.Context, dead []string) error {
 	q := f.query()
 	q.Order, q.States = Newest, f.ask.States
 	found, err := Find(ctx, f.n, q)
@@ -191,7 +196,7 @@ func (f *Search) searchTopic(ctx context.Context) error {
 		}
 	}
 	if len(finished) > 0 {
-		resolveDeadOrFinished(ctx, f.n, f.ask.Queue, toSearch, finished...)
+		resolveDeadOrFinished(ctx, f.n.ForDeadLetters(), f.ask.Queue, toSearch, finished...)
 	}
 	for i := range found.Jobs {
 		j := &found.Jobs[i]
@@ -199,7 +204,9 @@ func (f *Search) searchTopic(ctx context.Context) error {
 			f.note("Some finished jobs may be dead: " + j.Unsure.Error() + ".")
 			j.Notes = nil
 		}
-		if j.Letter == nil && (j.State == queuewire.Unknown || q.wants(j.State)) { // the search has been through the dead letters
+		j.hideUnreadableLetter(f.n)
+		foundBefore := j.DeadLetter != nil && slices.Contains(dead, j.DeadLetter.Topic)
+		if !foundBefore && (j.State == queuewire.Unknown || q.wantsJob(j.State, j.Retrying)) {
 			f.add(j)
 		}
 	}

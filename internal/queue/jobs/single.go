@@ -22,6 +22,15 @@ type Node interface {
 	OtherStates(ctx context.Context, name queuewire.JobName, group string) (states []queuewire.JobState, complete bool)
 	// RestoreHistories gives redriven jobs of one partition the histories of their dead letters.
 	RestoreHistories(ctx context.Context, q Queue, partition int32, histories []queuewire.RedrivenHistory) error
+	// RetryNow ends the backoff of those of the jobs that wait for a retry, and returns their number. Without offsets, it
+	// only checks the user's permissions and the feature level.
+	RetryNow(ctx context.Context, q Queue, partition int32, offsets []int64) (int64, error)
+	// ForDeadLetters returns a Node that has the broker's permissions and the user's quotas. Whoever may look a job up
+	// may learn that it is dead, but the dead-letter topic can also hold the jobs of other queues. So use the result only to
+	// look up jobs that the user may read.
+	ForDeadLetters() Node
+	// MayListDeadLetters reports whether the user may read a dead-letter topic and describe its group.
+	MayListDeadLetters(topic string) bool
 	// Index returns the node's index of dead letters.
 	Index() *Index
 	// Later runs work in the background on the caller's behalf. It does nothing if that user already has such work
@@ -67,7 +76,8 @@ func Show(ctx context.Context, n Node, name queuewire.JobName, group string) (*J
 	for _, state := range others {
 		other := Job{Name: name, JobState: state, Record: j.own()}
 		if state.State == queuewire.Finished {
-			resolveDeadOrFinished(ctx, n, Queue{Topic: name.Topic, Group: state.Group}, ToLook, &other)
+			resolveDeadOrFinished(ctx, n.ForDeadLetters(), Queue{Topic: name.Topic, Group: state.Group}, ToLook, &other)
+			other.hideUnreadableLetter(n)
 		}
 		other.History = nil
 		j.Others = append(j.Others, other.JobState)
@@ -78,11 +88,25 @@ func Show(ctx context.Context, n Node, name queuewire.JobName, group string) (*J
 
 // LookUp finds a job in its queue, and else among the dead letters. See Patience.
 func LookUp(ctx context.Context, n Node, name queuewire.JobName, group string, patience Patience) (*Job, error) {
-	return lookUp(ctx, n, name, group, "", patience)
+	j, err := lookUp(ctx, n, n.ForDeadLetters(), name, group, "", patience)
+	if err == nil {
+		j.hideUnreadableLetter(n)
+	}
+	return j, err
 }
 
-// lookUp is like LookUp, but also searches the topic named by from, if given.
-func lookUp(ctx context.Context, n Node, name queuewire.JobName, group, from string, patience Patience) (*Job, error) {
+// hideUnreadableLetter removes the position and the contents of a dead letter that the user may not read. The job's state,
+// error and attempts remain, because the user could see those while the job was being retried.
+func (j *Job) hideUnreadableLetter(n Node) {
+	if j.Letter == nil || n.MayListDeadLetters(j.Letter.Record.Topic) {
+		return
+	}
+	j.DeadLetter = nil
+	j.Record = j.own()
+}
+
+// lookUp is like LookUp, but also searches the topic named by from, if given. It reads dead letters through letters.
+func lookUp(ctx context.Context, n, letters Node, name queuewire.JobName, group, from string, patience Patience) (*Job, error) {
 	j := &Job{Name: name, JobState: queuewire.JobState{Group: group, State: queuewire.Finished}, alsoIn: from}
 	states, missing := n.States(ctx, Queue{Topic: name.Topic, Group: group}, name.Partition, name.Offset)
 	if missing == nil {
@@ -94,7 +118,7 @@ func lookUp(ctx context.Context, n Node, name queuewire.JobName, group, from str
 		return nil, missing
 	}
 	if j.State == queuewire.Finished {
-		resolveDeadOrFinished(ctx, n, Queue{Topic: name.Topic, Group: group}, patience, j)
+		resolveDeadOrFinished(ctx, letters, Queue{Topic: name.Topic, Group: group}, patience, j)
 	}
 	if j.Letter != nil {
 		j.History = j.Letter.History()
@@ -134,7 +158,7 @@ func (j *Job) Refusal() error {
 		text = "it is finished or dead"
 	case j.State == queuewire.Finished:
 		text = "it is finished: done, cancelled or removed"
-	case j.State == queuewire.Dead && j.DeadLetter == nil:
+	case j.State == queuewire.Dead && j.Letter == nil:
 		text = "it is dead, and its dead letter is still being written; try again"
 	case j.State == queuewire.Dead:
 		text = "it is dead; retry it or delete it"

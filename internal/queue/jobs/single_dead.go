@@ -90,9 +90,9 @@ func lookUpDead(ctx context.Context, n Node, call *queuewire.JobCall) (*Job, err
 		}
 	}
 	for end := time.Now().Add(deadLetterWriteTimeout); ; {
-		j, err := lookUp(ctx, n, call.Name, call.Group, call.From, ToLook)
+		j, err := lookUp(ctx, n, n, call.Name, call.Group, call.From, ToLook)
 		if err == nil && j.Letter == nil && errors.Is(j.Unsure, ErrNotKnownYet) {
-			j, err = lookUp(ctx, n, call.Name, call.Group, call.From, toChange)
+			j, err = lookUp(ctx, n, n, call.Name, call.Group, call.From, toChange)
 		}
 		if err != nil {
 			return nil, err

@@ -31,6 +31,8 @@ type QueueState struct {
 	Limited *int64 `json:"limited,omitempty"`
 	// Snoozed is the part of Delayed that was snoozed.
 	Snoozed *int64 `json:"snoozed,omitempty"`
+	// Retrying is the part of Delayed that waits for a retry. It is nil unless all leaders report it.
+	Retrying *int64 `json:"retrying"`
 	// CutOff is the part of Locked whose push requests were cut off. It is nil instead of 0.
 	CutOff *int64 `json:"cut_off,omitempty"`
 	// Unread counts the records that the brokers have not examined yet. Until then they count as Ready.
@@ -102,6 +104,7 @@ type QueuePartition struct {
 	Limited *int64 `json:"limited,omitempty"`
 	// Snoozed is the part of Delayed that was snoozed.
 	Snoozed  *int64 `json:"snoozed,omitempty"`
+	Retrying *int64 `json:"retrying"`
 	CutOff   *int64 `json:"cut_off,omitempty"`
 	Unread   *int64 `json:"unread"`
 	Dying    *int64 `json:"dying"`
@@ -171,6 +174,9 @@ func (p *QueuePartition) setView(v *queuewire.View) {
 	if v.Snoozed > 0 {
 		p.Snoozed = &v.Snoozed
 	}
+	if !v.RetryingUnknown {
+		p.Retrying = &v.Retrying
+	}
 	if v.CutOff > 0 {
 		p.CutOff = &v.CutOff
 	}
@@ -202,6 +208,7 @@ func (s *QueueState) Sum() {
 		add(&s.Blocked, p.Blocked)
 		add(&s.Limited, p.Limited)
 		add(&s.Snoozed, p.Snoozed)
+		add(&s.Retrying, p.Retrying)
 		add(&s.CutOff, p.CutOff)
 		add(&s.Unread, p.Unread)
 		add(&s.Dying, p.Dying)
@@ -209,6 +216,9 @@ func (s *QueueState) Sum() {
 		if p.Oldest != nil && (s.Oldest == nil || *p.Oldest < *s.Oldest) {
 			s.Oldest = p.Oldest
 		}
+	}
+	if slices.ContainsFunc(s.Partitions, func(p QueuePartition) bool { return p.Delayed != nil && p.Retrying == nil }) {
+		s.Retrying = nil
 	}
 }
 

@@ -200,7 +200,7 @@ func (s *Service) describePartition(ctx, electing context.Context, e Entry, of q
 		most := int(min(max(of.Most, 0), queuewire.MostRuns))
 		if of.Due {
 			p.View, err = inner(s).Due(ctx, k, most)
-		} else if p.View, err = inner(s).Peek(ctx, k, max(of.From, 0), most); err == nil && most > 0 {
+		} else if p.View, err = inner(s).ListRuns(ctx, k, max(of.From, 0), most, of.Listing); err == nil && most > 0 {
 			err = s.nameWorkers(ctx, e, &p, most)
 		}
 	}

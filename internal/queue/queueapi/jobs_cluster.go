@@ -1,6 +1,7 @@
 package queueapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,20 @@ type callerView struct {
 	s       *Service
 	c       Caller
 	decoder *Decoder
+	// onBehalfOf is set if c is the broker itself, acting for this user. See ForDeadLetters.
+	onBehalfOf *Caller
+}
+
+// user returns the caller whose quotas apply.
+func (v *callerView) user() Caller { return *cmp.Or(v.onBehalfOf, &v.c) }
+
+func (v *callerView) ForDeadLetters() jobs.Node {
+	return &callerView{s: v.s, c: Itself(v.c.Listener), decoder: v.decoder, onBehalfOf: new(v.user())}
+}
+
+func (v *callerView) MayListDeadLetters(topic string) bool {
+	holder := Queue{Topic: topic, Group: topic}
+	return v.s.May(v.c, Need{OpRead, holder}) && v.s.May(v.c, Need{OpCount, holder})
 }
 
 // told returns an error as package jobs needs it: readable, and with a code.
@@ -56,7 +71,7 @@ var errQuota = queuewire.Fail(kerr.ThrottlingQuotaExceeded, "", "your quota is u
 
 // pace counts a question for the caller's quotas, and delays it as a request of Kafka's protocol would be.
 func (v *callerView) pace(ctx context.Context) error {
-	if pause := v.s.gate.Charge(v.c, OpCount, 0); pause > 0 && !wait.For(ctx, min(pause, time.Second)) {
+	if pause := v.s.gate.Charge(v.user(), OpCount, 0); pause > 0 && !wait.For(ctx, min(pause, time.Second)) {
 		return errQuota
 	}
 	return nil
@@ -171,15 +186,22 @@ func (v *callerView) Runs(ctx context.Context, q Queue, of queuewire.RunsOf) ([]
 	if err := v.pace(ctx); err != nil {
 		return nil, err
 	}
+	if of.Listing != queuewire.WithoutErrors && !v.s.May(v.c, Need{OpRead, q}) {
+		return nil, jobs.Denied(kerr.TopicAuthorizationFailed, "read topic "+q.Topic)
+	}
 	d, err := v.s.Describe(ctx, v.c, queuewire.Describe{Queue: q, Details: queuewire.Details{Counts: true}, Runs: &of})
 	if err != nil {
 		return nil, told(err)
 	}
-	return jobs.RunsIn(&d, of.Partition)
+	return jobs.RunsIn(&d, of)
 }
 
 func (v *callerView) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, error) {
-	fetched, err := v.fetch(ctx, v.c, f)
+	reader := v.c
+	if v.onBehalfOf != nil && v.s.May(*v.onBehalfOf, Need{OpRead, Queue{Topic: f.Log.Topic}}) {
+		reader = *v.onBehalfOf // so that the bytes count against the user's quota
+	}
+	fetched, err := v.fetch(ctx, reader, f)
 	if denied := jobs.Denied(err, "read topic "+f.Log.Topic); denied != nil {
 		return fetched, denied
 	}

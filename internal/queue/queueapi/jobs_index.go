@@ -27,9 +27,10 @@ func (v *callerView) Index() *jobs.Index { return &v.s.dead.Index }
 // Later works with the caller's rights and quotas.
 func (v *callerView) Later(work func(context.Context, jobs.Node)) {
 	x := &v.s.dead
+	user := v.user().Principal
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.reading[v.c.Principal] || len(x.reading) == mostIndexing {
+	if x.reading[user] || len(x.reading) == mostIndexing {
 		return
 	}
 	ctx, end, err := v.s.Begin(context.Background())
@@ -39,14 +40,16 @@ func (v *callerView) Later(work func(context.Context, jobs.Node)) {
 	if x.reading == nil {
 		x.reading = map[principal.Principal]bool{}
 	}
-	x.reading[v.c.Principal] = true
+	x.reading[user] = true
 	go func() {
 		defer end()
 		ctx, cancel := context.WithTimeout(ctx, indexWithin)
 		defer cancel()
-		work(ctx, v.s.Cluster(ctx, v.c))
+		later := *v
+		later.decoder = v.s.Memory.NewDecoder(ctx, DecodedBytes)
+		work(ctx, &later)
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		delete(x.reading, v.c.Principal)
+		delete(x.reading, user)
 	}()
 }

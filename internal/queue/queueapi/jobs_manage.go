@@ -283,7 +283,7 @@ func (s *Service) answerInTurn(ctx context.Context, c Caller, call *queuewire.Ca
 	case call.Peek != nil:
 		q = call.Peek.Queue
 	default:
-		q = call.Change.Queue
+		q, filter = call.Change.Queue, call.Change.Filter
 	}
 	room, err := s.RoomToRead(ctx, c, q.Topic, filter)
 	if err != nil {

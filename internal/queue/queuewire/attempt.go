@@ -86,6 +86,14 @@ func (e JobError) String() string {
 // cutMark stands for the text that ClipMiddle has removed.
 const cutMark = " […] "
 
+// Ellipsis ends an error text of which a partition has kept only the beginning.
+const Ellipsis = "…"
+
+// IsShortened reports whether a part of an error text has been removed.
+func IsShortened(text string) bool {
+	return strings.HasSuffix(text, Ellipsis) || strings.Contains(text, cutMark)
+}
+
 // ClipMiddle shortens a text to at most limit bytes of valid UTF-8. It keeps both ends, because the cause is at the
 // end of a Python traceback, and at the start of a Go or JavaScript stack trace. limit must be above 10.
 func ClipMiddle(text string, limit int) string {

@@ -59,6 +59,9 @@ const (
 // CancelRunningJob is CancelJob, also for a job that a worker has.
 const CancelRunningJob JobAction = "cancel running"
 
+// RetryNow ends the backoff of many retrying jobs. It is an action of ChangeJobs.
+const RetryNow JobAction = "retry now"
+
 // These are between nodes, for Hold and EndHold.
 const (
 	HoldJob    JobAction = "hold"
@@ -126,6 +129,8 @@ type JobState struct {
 	Worker      string `json:"worker,omitempty"`
 	WaitsFor    string `json:"waits_for,omitempty"`
 	Failure     string `json:"failure,omitempty"` // why its last delivery has failed, or why it is dead
+	// Retrying is true for a delayed job that waits for a retry.
+	Retrying bool `json:"retrying,omitempty"`
 	// InTransaction says that a locked job is acknowledged in a transaction that is open.
 	InTransaction bool `json:"in_transaction,omitempty"`
 	// DeadLetter is where its dead letter is. It is nil while that is being written.
@@ -180,9 +185,12 @@ type FoundJobs struct {
 	Notes    []string `json:"notes,omitempty"` // what could not be searched
 }
 
-// JobStates returns the names of the states that a job can have.
+// Retrying selects the delayed jobs that wait for a retry. The state of these jobs is still Delayed.
+const Retrying = "retrying"
+
+// JobStates returns the names by which jobs can be selected: their states, and Retrying.
 func JobStates() []string {
-	return []string{Ready.String(), Locked.String(), Delayed.String(), Blocked.String(), Dead.String(), Finished.String()}
+	return []string{Ready.String(), Locked.String(), Delayed.String(), Retrying, Blocked.String(), Dead.String(), Finished.String()}
 }
 
 // NoJobCalls says why brokers give no answer to these calls.

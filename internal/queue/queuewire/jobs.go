@@ -28,13 +28,14 @@ type Peeked struct {
 	Notes  []string `json:"notes,omitempty"` // what is left out
 }
 
-// ChangeJobs takes one step through the dead letters of a queue. All conditions must hold.
+// ChangeJobs takes one step through the dead letters of a queue, or with RetryNow through its retrying jobs. All conditions must hold.
 type ChangeJobs struct {
 	Queue
-	Action JobAction `json:"action"`           // RetryJob or DeleteJob
+	Action JobAction `json:"action"`           // RetryJob, DeleteJob or RetryNow
 	Reason string    `json:"reason,omitempty"` // a text in the reason, in upper or lower case
 	Key    []byte    `json:"key,omitzero"`
-	From   string    `json:"from,omitempty"` // the topic to take them from
+	Filter string    `json:"filter,omitempty"` // see jobs.Filter
+	From   string    `json:"from,omitempty"`   // the topic to take them from
 
 	Republish bool `json:"republish,omitempty"` // as in JobCall
 	DryRun    bool `json:"dry_run,omitempty"`

@@ -32,6 +32,8 @@ type RunsOf struct {
 	Most      int32 `json:"most"` // at most MostRuns
 	// Due asks for the delayed records, in the order in which they are due. From is ignored.
 	Due bool `json:"due,omitempty"`
+	// Listing applies only to calls inside a node, which has checked the permission to read errors.
+	Listing Listing `json:"-"`
 }
 
 // List asks for a page of the queues that the user may describe, by topic and then by group.

@@ -36,6 +36,8 @@ type View struct {
 	Removed Removed
 	// WaitingBytes is the size of the values that count for the queue's limit of bytes. It is 0 without such a limit.
 	WaitingBytes int64
+	// RetryingUnknown is true if records are delayed, but the leader's release does not report which of them wait for a retry.
+	RetryingUnknown bool
 }
 
 // Removed counts the records that rules of the queue have removed from a partition, since its leader
@@ -71,6 +73,8 @@ type Counts struct {
 	SparedBytes int64
 	// Snoozed is how many of the delayed records their workers have snoozed.
 	Snoozed int64
+	// Retrying is how many of the delayed records wait for a retry.
+	Retrying int64
 	// CutOff is how many of the locked records had their push request cut off, and no longer count against the concurrency limit.
 	CutOff int64
 }
@@ -88,6 +92,7 @@ func (c *Counts) Include(d *Counts) {
 	c.SparedBytes += d.SparedBytes
 	c.Snoozed += d.Snoozed
 	c.CutOff += d.CutOff
+	c.Retrying += d.Retrying
 	c.Priority = max(c.Priority, d.Priority)
 	if !d.Oldest.IsZero() && (c.Oldest.IsZero() || d.Oldest.Before(c.Oldest)) {
 		c.Oldest = d.Oldest
@@ -124,7 +129,27 @@ type Run struct {
 	Member      string    // for Locked: the member that holds the lock
 	Reason      string    // why it is Dead, or for which limit a Ready one waits
 	Worker      string    // who that member is, if that is known; it is not encoded
+	Retrying    bool      // a Delayed run waits for a retry
+	Failure     string    // its last error, if the Listing includes errors
 }
+
+// Tags of a Run.
+const (
+	tagRetrying = 0 // empty
+	tagFailure  = 1 // the text
+)
+
+// Listing chooses the runs of a View. Errors can quote a job's contents, so they are only for users who may read the
+// topic. Release 0.6 treats every Listing as WithoutErrors.
+type Listing int8
+
+// The listings, with their numbers between nodes.
+const (
+	WithoutErrors Listing = iota
+	WithErrors
+	// OnlyFailed is WithErrors without the records that have never been delivered.
+	OnlyFailed
+)
 
 // Look asks for a View of each partition of a group. Each lists no more than runs ranges of
 // records, from the offset from on.
@@ -180,14 +205,29 @@ func Encode(v View) []byte {
 		b = binary.BigEndian.AppendUint16(append(b, byte(r.State)), uint16(r.Deliveries))
 		b = binary.BigEndian.AppendUint64(b, uint64(millis(r.Until)))
 		b = appendText(appendText(b, r.Member), r.Reason)
-		b = append(b, 0) // tagged fields
+		b = r.appendTags(b)
 	}
 	// These fields were added later. They follow the runs, so that older nodes pass them on and
 	// older clients ignore them.
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(v.Blocked)), uint64(v.Unread))
 	b = append(appendText(b, v.Warning), v.Priority)
-	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets, v.SparedBytes, v.Snoozed, v.WaitingBytes, v.CutOff} {
+	if v.RetryingUnknown {
+		v.Retrying = -1
+	}
+	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets, v.SparedBytes, v.Snoozed, v.WaitingBytes, v.CutOff, v.Retrying} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
+	}
+	return b
+}
+
+func (r *Run) appendTags(b []byte) []byte {
+	b = append(b, byteOf(r.Retrying)+byteOf(r.Failure != ""))
+	if r.Retrying {
+		b = append(b, tagRetrying, 0)
+	}
+	if r.Failure != "" {
+		b = binary.AppendUvarint(append(b, tagFailure), uint64(len(r.Failure)))
+		b = append(b, r.Failure...)
 	}
 	return b
 }
@@ -221,8 +261,7 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			v.Runs = make([]Run, n)
 			for i := range v.Runs {
-				v.Runs[i] = Run{r.int64(), r.int64(), State(r.Uint8()), int16(r.Uint16()), r.time(), r.text(), r.text(), ""}
-				r.tags()
+				v.Runs[i] = r.run()
 			}
 			if len(r.Rest) > 0 {
 				v.Blocked, v.Unread, v.Warning = r.int64(), r.int64(), r.text()
@@ -248,6 +287,12 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			if len(r.Rest) > 0 {
 				v.CutOff = r.int64()
 			}
+			retrying := int64(-1)
+			if len(r.Rest) > 0 {
+				retrying = r.int64()
+			}
+			v.Retrying = max(retrying, 0)
+			v.RetryingUnknown = retrying < 0 && v.Delayed > 0
 		default:
 			return
 		}
@@ -294,15 +339,19 @@ func (r *reader) uvarint() int {
 
 func (r *reader) text() string { return string(r.Take(max(r.uvarint()-1, 0))) }
 
-// tags skips tagged fields.
-func (r *reader) tags() {
-	for range r.uvarint() {
-		if r.Err != nil {
-			return
+func (r *reader) run() Run {
+	run := Run{First: r.int64(), Last: r.int64(), State: State(r.Uint8()), Deliveries: int16(r.Uint16()), Until: r.time(), Member: r.text(), Reason: r.text()}
+	for tags := r.uvarint(); tags > 0 && r.Err == nil; tags-- {
+		tag := r.uvarint()
+		value := r.Take(r.uvarint())
+		switch tag {
+		case tagRetrying:
+			run.Retrying = true
+		case tagFailure:
+			run.Failure = string(value)
 		}
-		r.uvarint()
-		r.Take(r.uvarint())
 	}
+	return run
 }
 
 // LeasePrefix begins the Member of a [Run] that a worker without a connection has taken, as over HTTP.

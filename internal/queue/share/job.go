@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 
@@ -32,6 +33,7 @@ func (p *Partition) Job(now time.Time, offset int64) Job {
 	}
 	j := Job{Info: p.infoOf(r), OwnDelay: p.cfg.Later && r.fresh()}
 	j.First, j.Last = offset, offset
+	j.Failure = r.latestError()
 	j.Suspect = r.status == Available && p.isSuspect(r, &Worker{Isolates: true})
 	j.AwaitsIsolation = p.awaitsIsolation(r)
 	_, j.Unseen = p.Unseen(offset, offset)
@@ -83,11 +85,6 @@ func (p *Partition) EndHold(now time.Time, offset int64) {
 func (p *Partition) Due(now time.Time, most int) []Info {
 	p.Tick(now)
 	var all []Info
-	add := func(r *run) {
-		if r.held() {
-			all = append(all, p.infoOf(r))
-		}
-	}
 	latest := int64(math.MaxInt64) // no later run is among the first ones
 	keepFirst := func() {
 		slices.SortFunc(all, func(a, b Info) int { return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.First, b.First)) })
@@ -96,19 +93,13 @@ func (p *Partition) Due(now time.Time, most int) []Info {
 			latest = all[most-1].Until.UnixMilli()
 		}
 	}
-	k := newScratch()
-	defer scratches.Put(k)
 	sorted.Tree(p.delays).Scan(func(t timer) bool {
 		if t.at > latest {
 			return false
 		}
-		if r := p.runs.at(t.first); r.page == nil {
-			add(r)
-		} else { // its timer is that of its earliest record
-			k.batches = k.batches[:0]
-			p.read(k, r.page)
-			for _, b := range k.batches {
-				add(new(p.runOf(b)))
+		for r := range p.unpacked(p.runs.at(t.first)) { // a page's timer is that of its earliest record
+			if r.held() {
+				all = append(all, p.infoOf(r))
 			}
 		}
 		if len(all) >= 2*most {
@@ -136,7 +127,7 @@ func (p *Partition) failureOf(reason string) string {
 }
 
 func shorten(reason string, bytes int) string {
-	const mark = "…"
+	const mark = queuewire.Ellipsis
 	if len(reason) <= bytes || len(reason) <= bytes+len(mark) && strings.HasSuffix(reason, mark) {
 		return reason
 	}

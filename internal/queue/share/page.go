@@ -32,6 +32,7 @@ type tally struct {
 	finished, archiving int64
 	held                int64 // delayed
 	snoozed             int64 // those of them that a member has snoozed
+	retrying            int64 // those of them that wait for a retry
 	byHeader            int64 // those of them that their own header delays
 	blocked             int64 // not delayed, but behind other records
 	tried               int64 // not delayed, and delivered before
@@ -88,6 +89,9 @@ func (t *tally) count(b *Batch, times int) {
 		if isHeaderDelay(b.Deliveries, b.Cause) {
 			t.byHeader += records
 		}
+		if b.Owner == "" && awaitsRetry(b.Deliveries, b.Cause) {
+			t.retrying += records
+		}
 		if b.Cause.IsSnoozed() {
 			t.snoozed += records
 		}
@@ -111,6 +115,7 @@ func (t *tally) add(u *tally, times int) {
 	t.archiving += n * u.archiving
 	t.held += n * u.held
 	t.snoozed += n * u.snoozed
+	t.retrying += n * u.retrying
 	t.byHeader += n * u.byHeader
 	t.blocked += n * u.blocked
 	t.tried += n * u.tried

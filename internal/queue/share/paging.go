@@ -2,6 +2,7 @@ package share
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/sorted"
@@ -20,6 +21,30 @@ func (p *Partition) at(offset int64) *run {
 		return p.runs.at(offset)
 	}
 	return r
+}
+
+// unpacked yields r, or temporary copies of the runs in its page. Reading a page once is much cheaper than paging
+// each of its runs in.
+func (p *Partition) unpacked(r *run) iter.Seq[*run] {
+	return func(yield func(*run) bool) {
+		if r.page == nil {
+			yield(r)
+			return
+		}
+		k := newScratch()
+		defer scratches.Put(k)
+		p.read(k, r.page)
+		next := r.first
+		for _, b := range k.batches {
+			if b.First > next && !yield(&run{first: next, last: b.First - 1}) { // a gap is available
+				return
+			}
+			if b.Last >= next && !yield(new(p.runOf(b.from(next)))) {
+				return
+			}
+			next = max(next, b.Last+1)
+		}
+	}
 }
 
 // firstReadyRecord, as the offset for pageIn, selects the first record that can be acquired.

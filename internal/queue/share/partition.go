@@ -79,6 +79,7 @@ type Partition struct {
 	held       int64                // available records that are held back
 	snoozed    int64                // those of them that a member has snoozed
 	stopped    int64                // acquired records whose delivery is stopped
+	retrying   int64                // delayed records that wait for a retry
 	cutOff     int64                // acquired records whose push request was cut off (cut_off.go)
 	blocked    int64                // available records that are not held back, but wait for an earlier one with their key, or for the end of the lap
 	prolonged  map[int64]prolonged  // by offset

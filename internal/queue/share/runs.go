@@ -225,6 +225,7 @@ func (p *Partition) sum(r *run, times int64) {
 		p.unnumbered += times * g.archiving
 		p.held += times * g.held
 		p.snoozed += times * g.snoozed
+		p.retrying += times * g.retrying
 		p.blocked += times * g.blocked
 		p.historyBytes += times * int64(g.historyBytes)
 		return
@@ -249,6 +250,9 @@ func (p *Partition) sum(r *run, times int64) {
 		p.unnumbered += records
 	case r.held():
 		p.held += records
+		if r.isRetrying() {
+			p.retrying += records
+		}
 		if r.cause.IsSnoozed() {
 			p.snoozed += records
 		}

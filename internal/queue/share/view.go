@@ -1,6 +1,10 @@
 package share
 
-import "time"
+import (
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
 
 // Info describes neighbouring records in the same state.
 type Info struct {
@@ -12,9 +16,11 @@ type Info struct {
 	Member        string    // the member that has acquired them, or "transaction " and the id of the one that acknowledges them
 	Cause         Cause
 	Reason        string
-	Stop          Stop // of acquired records
-	CutOff        bool // they are acquired, but their push request was cut off (cut_off.go)
-	InTransaction bool // they are acknowledged in a transaction that is open
+	Failure       string // the last error, which may be longer than Reason; only Job and List set it
+	Retrying      bool   // they are delayed, and wait for a retry
+	Stop          Stop   // of acquired records
+	CutOff        bool   // they are acquired, but their push request was cut off (cut_off.go)
+	InTransaction bool   // they are acknowledged in a transaction that is open
 }
 
 // Held returns how many available records are held back for a later time.
@@ -74,18 +80,34 @@ func (p *Partition) Owners(yield func(member string) bool) {
 // Look describes the unfinished records between the offset from and End. It returns no more than
 // most runs.
 func (p *Partition) Look(now time.Time, from int64, most int) []Info {
+	return p.List(now, from, most, queuewire.WithoutErrors)
+}
+
+// List is Look with a choice of the records and their details.
+func (p *Partition) List(now time.Time, from int64, most int, listing queuewire.Listing) []Info {
 	p.Tick(now)
+	skips := func(r *run) bool {
+		return r.last < from || r.status.finished() || listing == queuewire.OnlyFailed && !r.mayHaveFailed()
+	}
 	var all []Info
-	for r := range overlapping(p.at, max(from, p.start), p.end-1) {
-		if len(all) == most {
-			break
-		}
-		if r.status.finished() {
+	for stored := range overlapping(p.runs.at, max(from, p.start), p.end-1) {
+		if skips(stored) {
 			continue
 		}
-		i := p.infoOf(r)
-		i.First = max(i.First, from)
-		all = append(all, i)
+		for r := range p.unpacked(stored) {
+			if len(all) == most {
+				return all
+			}
+			if skips(r) {
+				continue
+			}
+			i := p.infoOf(r)
+			i.First = max(i.First, from)
+			if listing != queuewire.WithoutErrors {
+				i.Failure = r.latestError()
+			}
+			all = append(all, i)
+		}
 	}
 	return all
 }
@@ -97,6 +119,7 @@ func (p *Partition) infoOf(r *run) Info {
 		i.Until = p.wall(r.lock)
 	case r.held():
 		i.Until = time.UnixMilli(r.notBefore)
+		i.Retrying = r.isRetrying()
 	default:
 		i.Blocked = r.blocked && r.status == Available && p.order != nil
 	}

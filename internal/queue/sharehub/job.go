@@ -76,6 +76,20 @@ func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (s
 	return state, changed, err
 }
 
+// RetryNow ends the backoff of those of the records that wait for a retry. It returns their number when that is stored.
+func (p *Partition) RetryNow(ctx context.Context, offsets []int64) (records int64, err error) {
+	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+		now := p.hub.now()
+		for _, offset := range offsets {
+			if s.RetryNow(now, offset) {
+				records++
+			}
+		}
+		return s.Stored(token)
+	})
+	return records, err
+}
+
 // hold begins or ends the hold of a record. changed says that a hold has begun.
 func (p *Partition) hold(ctx context.Context, offset int64, begin bool) (state queuewire.JobState, changed bool, _ error) {
 	if offset >= p.log.HighWatermark() {
@@ -138,7 +152,7 @@ func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
 		j.Until = delay.at
 	}
 	run := p.markLimited([]queuewire.Run{runOf(j.Info)}, 1)[0]
-	state := queuewire.JobState{Group: p.key.Group, State: run.State, Deliveries: run.Deliveries, Member: run.Member, Failure: j.Reason}
+	state := queuewire.JobState{Group: p.key.Group, State: run.State, Deliveries: run.Deliveries, Member: run.Member, Failure: j.Failure, Retrying: j.Retrying}
 	if !run.Until.IsZero() {
 		state.UntilMillis = run.Until.UnixMilli()
 	}

@@ -32,14 +32,19 @@ const timeoutShown = 10 * time.Minute
 // View returns the state of the group in the partition. It lists no more than runs ranges of
 // records, from the offset from on.
 func (p *Partition) View(ctx context.Context, from int64, runs int) (queuewire.View, error) {
-	return p.view(ctx, from, runs, plainAhead)
+	return p.List(ctx, from, runs, queuewire.WithoutErrors)
+}
+
+// List is View with a choice of the runs and their details.
+func (p *Partition) List(ctx context.Context, from int64, runs int, listing queuewire.Listing) (queuewire.View, error) {
+	return p.view(ctx, from, runs, listing, plainAhead)
 }
 
 // Count returns the counts of a View, but reads ahead however long the backlog is. They are exact if
 // Unread is 0. It waits until the released records can be taken again: a consumer that begins when
 // nothing is locked any more must not pass them.
 func (p *Partition) Count(ctx context.Context) (queuewire.Counts, error) {
-	v, err := p.view(ctx, 0, 0, math.MaxInt64)
+	v, err := p.view(ctx, 0, 0, queuewire.WithoutErrors, math.MaxInt64)
 	if err != nil {
 		return v.Counts, err
 	}
@@ -49,7 +54,7 @@ func (p *Partition) Count(ctx context.Context) (queuewire.Counts, error) {
 	})
 }
 
-func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64) (queuewire.View, error) {
+func (p *Partition) view(ctx context.Context, from int64, runs int, listing queuewire.Listing, plain int64) (queuewire.View, error) {
 	if err := p.await(ctx); err != nil {
 		return queuewire.View{}, err
 	}
@@ -84,7 +89,7 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 	}
 	v.Warning = p.tieringWarning(v.Warning)
 	if runs > 0 {
-		for _, i := range p.mu.share.Look(p.hub.now(), from, runs) {
+		for _, i := range p.mu.share.List(p.hub.now(), from, runs, listing) {
 			v.Runs = append(v.Runs, runOf(i))
 		}
 	}
@@ -92,7 +97,7 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, plain int64)
 	// open transaction.
 	next, stable := max(p.mu.share.End(), from), p.committedEnd()
 	for _, r := range []queuewire.Run{{First: next, Last: stable - 1}, {First: max(next, stable), Last: p.log.HighWatermark() - 1, State: queuewire.Blocked}} {
-		if r.First <= r.Last && len(v.Runs) < runs {
+		if r.First <= r.Last && len(v.Runs) < runs && listing != queuewire.OnlyFailed {
 			v.Runs = append(v.Runs, r)
 		}
 	}
@@ -111,6 +116,7 @@ func (p *Partition) counts() queuewire.Counts {
 	return queuewire.Counts{
 		Ready: s.Ready() + stable - s.End(), Blocked: s.Blocked() + max(0, p.log.HighWatermark()-stable),
 		Locked: s.Count(share.Acquired), Delayed: s.Held(), Dead: s.Count(share.Archiving), Snoozed: s.Snoozed(), CutOff: s.CutOff(),
+		Retrying: s.Retrying(),
 	}
 }
 
@@ -128,7 +134,7 @@ func (p *Partition) unread() int64 {
 }
 
 func runOf(i share.Info) queuewire.Run {
-	r := queuewire.Run{First: i.First, Last: i.Last, Deliveries: i.Deliveries, Until: i.Until, Member: i.Member}
+	r := queuewire.Run{First: i.First, Last: i.Last, Deliveries: i.Deliveries, Until: i.Until, Member: i.Member, Retrying: i.Retrying, Failure: i.Failure}
 	switch {
 	case i.Status == share.Acquired:
 		r.State = queuewire.Locked

@@ -54,9 +54,10 @@ func (c *Console) funcs() template.FuncMap {
 			return formatWhole(ms, func(ms int64) string { return formatDuration(units.Millis(ms)) })
 		},
 
-		"join":     strings.Join,
-		"livePart": func(id, address string) template.HTML { return loadedPart(id, address, "") },
-		"lazyPart": func(id, address string) template.HTML { return loadedPart(id, address, " data-once") },
+		"join":       strings.Join,
+		"taskSearch": func(name string) string { return `task:"` + name + `"` },
+		"livePart":   func(id, address string) template.HTML { return loadedPart(id, address, "") },
+		"lazyPart":   func(id, address string) template.HTML { return loadedPart(id, address, " data-once") },
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 
 var jobRoutes = []route{
 	{"GET /jobs", (*request).jobsPage},
+	{"GET /jobs/errors", (*request).frequentErrors},
 	{"GET /jobs/download", (*request).downloadJobs},
 }
 
@@ -82,6 +83,9 @@ func (j jobRow) Key() string {
 // Value returns the beginning of the value.
 func (j jobRow) Value() string { return payload.Line(j.Record.Value, 160) }
 
+// Task returns the name of the task that the job calls, or "".
+func (j jobRow) Task() string { return jobs.TaskOf(j.Record) }
+
 // ShortReason returns the beginning of the reason.
 func (j jobRow) ShortReason() string { return payload.Line([]byte(j.Reason()), 160) }
 
@@ -98,6 +102,9 @@ type jobsView struct {
 	PreviousURL, NextURL  string
 	ContinueURL, FirstURL string
 }
+
+// ShortenedNote returns the warning for Page.Shortened.
+func (jobsView) ShortenedNote() string { return jobs.ShortenedNote }
 
 func (r *request) jobsPage() error {
 	h, err := r.queueHead(r.get("state"))

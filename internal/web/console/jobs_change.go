@@ -20,11 +20,14 @@ var jobChangeRoutes = []route{
 	{"POST /jobs/delete", deleting.run},
 	{"GET /jobs/redrive", redriving.ask},
 	{"POST /jobs/redrive", redriving.run},
+	{"GET /jobs/retry-now", retryingNow.ask},
+	{"POST /jobs/retry-now", retryingNow.run},
 }
 
 // jobAction is something to do with jobs. Its request names single jobs, or has all=1 and the offsets
 // at which the page ended.
 type jobAction struct {
+	jobs.Action
 	Verb, Text string
 	Danger     bool
 	path, done string
@@ -36,6 +39,11 @@ var (
 	}
 	redriving = jobAction{
 		Verb: "Redrive", Text: "They are delivered again as if they were new, to this queue and no other.", path: "/jobs/redrive", done: "redriven",
+		Action: jobs.Action{Redrive: true},
+	}
+	retryingNow = jobAction{
+		Verb: "Run", Text: "Their backoff ends now. Each retry counts as an attempt, so fix the cause first.", path: "/jobs/retry-now", done: "retried",
+		Action: jobs.Action{RetryNow: true},
 	}
 )
 
@@ -85,7 +93,7 @@ func (a jobAction) ask(r *request) error {
 		amount = "at least " + amount
 	}
 	return r.part("jobs-question", dict("Action", a, "Queue", q, "URL", q.URL(a.path), "Fields", fields, "Amount", amount, "Query", strings.TrimSpace(r.get("q")), "All", s.Only == nil,
-		"Republish", !a.Danger && r.suggestsCopies(q.Queue)))
+		"Republish", a.Redrive && r.suggestsCopies(q.Queue)))
 }
 
 // suggestsCopies reports whether a redrive is likely to need copies, and no other group would get them.
@@ -105,7 +113,8 @@ func (a jobAction) run(r *request) error {
 	if err != nil {
 		return err
 	}
-	action := jobs.Action{Redrive: !a.Danger, Republish: r.get("republish") != ""}
+	action := a.Action
+	action.Republish = r.get("republish") != ""
 	run := func(ctx context.Context, _ *admin.Client, progress func(int64)) (string, error) {
 		cluster := r.queues.Cluster(ctx, r.caller)
 		steps := jobs.Steps{Progress: func(changed queuewire.ChangedJobs) { progress(reached(changed)) }}

@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -125,16 +126,17 @@ var queueListing = listing[queueRow]{
 		return strings.Join(words, " ")
 	},
 	Sort: map[string]func(a, b queueRow) int{
-		"name":    func(a, b queueRow) int { return cmp.Compare(a.Topic, b.Topic) },
-		"status":  func(a, b queueRow) int { return cmp.Compare(b.gravity(), a.gravity()) },
-		"ready":   func(a, b queueRow) int { return compareKnown(a.Ready, b.Ready) },
-		"locked":  func(a, b queueRow) int { return compareKnown(a.Locked, b.Locked) },
-		"delayed": func(a, b queueRow) int { return compareKnown(a.Delayed, b.Delayed) },
-		"blocked": func(a, b queueRow) int { return compareKnown(a.Blocked, b.Blocked) },
-		"dead":    func(a, b queueRow) int { return compareKnown(a.Dead, b.Dead) },
-		"workers": func(a, b queueRow) int { return cmp.Compare(a.Workers, b.Workers) },
-		"in":      func(a, b queueRow) int { return cmp.Compare(a.In, b.In) },
-		"out":     func(a, b queueRow) int { return cmp.Compare(a.Out, b.Out) },
+		"name":     func(a, b queueRow) int { return cmp.Compare(a.Topic, b.Topic) },
+		"status":   func(a, b queueRow) int { return cmp.Compare(b.gravity(), a.gravity()) },
+		"ready":    func(a, b queueRow) int { return compareKnown(a.Ready, b.Ready) },
+		"locked":   func(a, b queueRow) int { return compareKnown(a.Locked, b.Locked) },
+		"delayed":  func(a, b queueRow) int { return compareKnown(a.Delayed, b.Delayed) },
+		"retrying": func(a, b queueRow) int { return compareKnown(a.Retrying, b.Retrying) },
+		"blocked":  func(a, b queueRow) int { return compareKnown(a.Blocked, b.Blocked) },
+		"dead":     func(a, b queueRow) int { return compareKnown(a.Dead, b.Dead) },
+		"workers":  func(a, b queueRow) int { return cmp.Compare(a.Workers, b.Workers) },
+		"in":       func(a, b queueRow) int { return cmp.Compare(a.In, b.In) },
+		"out":      func(a, b queueRow) int { return cmp.Compare(a.Out, b.Out) },
 		"oldest": func(a, b queueRow) int {
 			if a.Oldest == nil || b.Oldest == nil {
 				return compareKnown(a.Oldest, b.Oldest)
@@ -240,6 +242,7 @@ func (r *request) queueHead(current string) (*queueHead, error) {
 		{"ready", "Ready", "for the next worker", s.Ready},
 		{"locked", "Locked", "by a worker", s.Locked},
 		{"delayed", "Delayed", "until later", s.Delayed},
+		{queuewire.Retrying, "Retrying", "delayed after a failure", s.Retrying},
 		{"blocked", "Blocked", "by key or transaction", s.Blocked},
 		{admin.DeadState, "Dead", "failed for good", s.Dead},
 	}}

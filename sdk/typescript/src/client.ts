@@ -23,6 +23,8 @@ export interface Depth {
   ready: number;
   locked: number;
   delayed: number;
+  /** The part of `delayed` that waits for a retry. It is undefined if the brokers do not report it. */
+  retrying?: number | undefined;
   blocked: number;
   /** Undefined if the queue has no dead letters, or if they could not be counted. */
   deadLetters: number | undefined;
@@ -38,6 +40,7 @@ export interface Advice {
 
 interface Description extends Record<"ready" | "locked" | "delayed" | "blocked", number | null> {
   dead_letters?: number;
+  retrying?: number | null;
   advice: string[];
   scaling?: { consumers: number; consumers_needed: number; state: string; advice: string };
 }
@@ -201,7 +204,7 @@ export class Fanfold {
     if (ready === null || locked === null || delayed === null || blocked === null) {
       throw new FanfoldError("unavailable", `${topic} cannot be counted now: ${queue.advice.join("; ")}`);
     }
-    return { ready, locked, delayed, blocked, deadLetters: queue.dead_letters };
+    return { ready, locked, delayed, retrying: queue.retrying ?? undefined, blocked, deadLetters: queue.dead_letters };
   }
 
   /** Says how many workers to run. */

@@ -48,7 +48,7 @@ export interface History {
 /** The state of a job in one queue. */
 export interface JobInfo {
   name: string;
-  /** It is "unknown" if the job is finished or dead: you may not read the dead letters, or the node still indexes them. */
+  /** It is "unknown" if the job is finished or dead, and the node could not check the dead letters yet. */
   state: "ready" | "locked" | "delayed" | "blocked" | "dead" | "finished" | "unknown";
   deliveries: number;
   /** Why the last attempt failed, or why the job is a dead letter. */

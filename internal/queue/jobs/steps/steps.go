@@ -33,6 +33,10 @@ type Steps struct {
 	Most int
 	// Rate limits the jobs per second. Zero means no limit.
 	Rate float64
+	// From is the cursor at which to continue an earlier loop.
+	From queuewire.JobsCursor
+	// Until, unless it is zero, is the time after which no further step starts.
+	Until time.Time
 	// Progress gets the totals after each step. It may be nil.
 	Progress func(queuewire.ChangedJobs)
 }
@@ -40,7 +44,7 @@ type Steps struct {
 // Run calls step repeatedly and sums its counts. step runs jobs.Change, either locally or on a broker. The result has
 // no cursor if all jobs were processed.
 func (s Steps) Run(ctx context.Context, step func(at queuewire.JobsCursor, most int) (queuewire.ChangedJobs, error)) (queuewire.ChangedJobs, error) {
-	total := queuewire.ChangedJobs{Next: &queuewire.JobsCursor{}}
+	total := queuewire.ChangedJobs{Next: &s.From}
 	for total.Next != nil && (s.Most == 0 || total.Done < int64(s.Most)) {
 		if ctx.Err() != nil {
 			return total, Ended(ctx)
@@ -59,6 +63,9 @@ func (s Steps) Run(ctx context.Context, step func(at queuewire.JobsCursor, most 
 		total.Next = changed.Next
 		if s.Progress != nil {
 			s.Progress(total)
+		}
+		if !s.Until.IsZero() && time.Now().After(s.Until) {
+			break
 		}
 		if s.Rate > 0 {
 			wait.For(ctx, time.Duration(float64(changed.Done+changed.Gone)/s.Rate*float64(time.Second))-time.Since(began))
@@ -88,7 +95,7 @@ func (s Steps) next(done int) (most int) {
 	return most
 }
 
-// A Stepper performs one step of a change to a queue's dead letters. It runs jobs.StepsOf, either locally or on a
+// A Stepper performs one step of a change to a queue's jobs. It runs jobs.StepsOf, either locally or on a
 // broker.
 type Stepper func(context.Context, queuewire.ChangeJobs) (queuewire.ChangedJobs, error)
 

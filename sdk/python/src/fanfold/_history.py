@@ -55,7 +55,7 @@ class JobInfo:
     state: str
     """One of "ready", "locked", "delayed", "blocked", "dead" and "finished".
 
-    It is "unknown" if the job is finished or dead: you may not read the dead letters, or the node still indexes them.
+    It is "unknown" if the job is finished or dead, and the node could not check the dead letters yet.
     """
     deliveries: int
     last_failure: str | None

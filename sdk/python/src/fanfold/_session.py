@@ -1,7 +1,7 @@
 """What a client does in the library's thread."""
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import quote, urlencode
 
 from ._background import spawn
@@ -24,6 +24,8 @@ class Depth:
     blocked: int
     dead_letters: int | None
     """None if the queue has no dead letters, or if they could not be counted."""
+    retrying: int | None = field(default=None, compare=False)
+    """The part of `delayed` that waits for a retry, or None if the brokers do not report it."""
 
 
 @dataclass(frozen=True)
@@ -94,7 +96,7 @@ class Session:
         counts = {state: queue[state] for state in ("ready", "locked", "delayed", "blocked")}
         if None in counts.values():
             raise FanfoldError("unavailable", f"{topic} cannot be counted now: {'; '.join(queue['advice'])}")
-        return Depth(**counts, dead_letters=queue.get("dead_letters"))
+        return Depth(**counts, dead_letters=queue.get("dead_letters"), retrying=queue.get("retrying"))
 
     async def advice(self, topic: str, group: str | None) -> Advice:
         scaling = (await self.transport.call("GET", queue_path(topic, group))).get("scaling")

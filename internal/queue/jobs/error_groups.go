@@ -1,0 +1,152 @@
+package jobs
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// ErrorGroups counts similar errors together. Errors often contain an id or an address, so one outage can have as many
+// different texts as it has jobs. Among errors with the same type and number of words, a position that has seen more than
+// maxSpellings different words becomes a wildcard. Rarer differences, such as HTTP 503 and HTTP 404, stay apart.
+// The zero value is empty.
+type ErrorGroups struct {
+	// Jobs counts all errors, including those that no group had capacity for.
+	Jobs   int64
+	shapes map[errorShape]*shapeCounts
+}
+
+// These limit an ErrorGroups to a few megabytes.
+const (
+	maxSpellings      = 8
+	maxShapes         = 100
+	maxGroupsPerShape = 50
+	// comparedBytes and comparedWords limit the part of an error that is compared, so that its search fits in a filter.
+	comparedBytes = 300
+	comparedWords = 50
+)
+
+// wildcard stands for any word. It is not valid UTF-8, so no word can be equal to it.
+const wildcard = "\xff"
+
+// errorShape is what errors must have in common to be compared word by word.
+type errorShape struct {
+	// kind is the first word if it looks like the type of an exception.
+	kind  string
+	words int
+	// continues is true if the error has more text than is compared.
+	continues bool
+	shortened bool
+}
+
+type shapeCounts struct {
+	// spellings holds the words seen at each position. A position with more than maxSpellings is a wildcard.
+	spellings [][]string
+	// jobs counts the errors by their text, with wildcards.
+	jobs map[string]int64
+}
+
+// Add counts an error for a number of jobs.
+func (g *ErrorGroups) Add(text string, jobs int64) {
+	g.Jobs += jobs
+	shape, words := splitError(text)
+	counts := g.shapes[shape]
+	if counts == nil {
+		if len(g.shapes) == maxShapes {
+			return
+		}
+		if g.shapes == nil {
+			g.shapes = map[errorShape]*shapeCounts{}
+		}
+		counts = &shapeCounts{spellings: make([][]string, len(words)), jobs: map[string]int64{}}
+		shape.kind = strings.Clone(shape.kind)
+		g.shapes[shape] = counts
+	}
+	counts.learn(words)
+	counts.add(words, jobs)
+}
+
+func splitError(text string) (errorShape, []string) {
+	compared := strings.ToValidUTF8(text[:min(len(text), comparedBytes)], "")
+	words := strings.Split(compared, " ")
+	shape := errorShape{
+		words:     min(len(words), comparedWords),
+		continues: len(compared) < len(text) || len(words) > comparedWords,
+		shortened: strings.HasSuffix(text, queuewire.Ellipsis),
+	}
+	if first := words[0]; strings.HasSuffix(first, ":") && !strings.ContainsAny(first, "0123456789@/") {
+		shape.kind = first
+	}
+	return shape, words[:shape.words]
+}
+
+// learn records the words of an error, and merges the groups that a new wildcard makes equal.
+func (c *shapeCounts) learn(words []string) {
+	for i, word := range words {
+		if len(c.spellings[i]) > maxSpellings || slices.Contains(c.spellings[i], word) {
+			continue
+		}
+		c.spellings[i] = append(c.spellings[i], strings.Clone(word))
+		if len(c.spellings[i]) <= maxSpellings {
+			continue
+		}
+		earlier := c.jobs
+		c.jobs = map[string]int64{}
+		for text, jobs := range earlier {
+			c.add(strings.Split(text, " "), jobs)
+		}
+	}
+}
+
+// add counts an error in its group. It overwrites words.
+func (c *shapeCounts) add(words []string, jobs int64) {
+	for i := range words {
+		if len(c.spellings[i]) > maxSpellings {
+			words[i] = wildcard
+		}
+	}
+	text := strings.Join(words, " ")
+	if _, known := c.jobs[text]; known || len(c.jobs) < maxGroupsPerShape {
+		c.jobs[text] += jobs
+	}
+}
+
+// An ErrorGroup is a number of jobs with similar errors.
+type ErrorGroup struct {
+	// Text is the error, with * for each word that varies. It is empty if the workers reported no error.
+	Text string
+	// Search is a Filter that finds these jobs. It is empty if Text is.
+	Search string
+	Jobs   int64
+	// Shortened is true if only the beginning of these errors is stored.
+	Shortened bool
+}
+
+// Largest returns the n groups with the most jobs, in descending order.
+func (g *ErrorGroups) Largest(n int) []ErrorGroup {
+	var groups []ErrorGroup
+	for shape, counts := range g.shapes {
+		for text, jobs := range counts.jobs {
+			groups = append(groups, ErrorGroup{
+				Text: strings.ReplaceAll(text, wildcard, "*"), Search: shape.search(text), Jobs: jobs, Shortened: shape.shortened,
+			})
+		}
+	}
+	slices.SortFunc(groups, func(a, b ErrorGroup) int { return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), cmp.Compare(a.Search, b.Search)) })
+	return groups[:min(n, len(groups))]
+}
+
+// search returns an anchored expression, because users delete what it finds: "exit status 1" must not find status 12.
+func (s errorShape) search(text string) string {
+	if text == "" {
+		return ""
+	}
+	expression := strings.NewReplacer("/", `\/`, "\n", `\n`, "\r", `\r`, wildcard, "[^ ]*").Replace(regexp.QuoteMeta(text))
+	if !s.continues {
+		expression += "$"
+	}
+	return "error:/^" + expression + "/"
+}

@@ -1,0 +1,50 @@
+package share
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// awaitsRetry reports whether a delayed record waits because an attempt did not succeed. Records that were scheduled
+// or redriven have no deliveries, and a snooze is marked in the cause.
+func awaitsRetry(deliveries int16, c Cause) bool { return deliveries > 0 && c&(snoozed|onHold) == 0 }
+
+// isRetrying reports whether the records of a run in memory wait for a retry.
+func (r *run) isRetrying() bool { return r.held() && awaitsRetry(r.deliveries, r.cause) }
+
+// Retrying returns how many of the delayed records wait for a retry.
+func (p *Partition) Retrying() int64 { return p.retrying }
+
+// RetryNow ends the backoff of a record, and reports whether the record was waiting for a retry. Unlike Reschedule, it
+// leaves the time to live in force. Use Stored to wait for the write.
+func (p *Partition) RetryNow(now time.Time, offset int64) bool {
+	p.Tick(now)
+	if r := p.at(offset); r == nil || !r.isRetrying() {
+		return false
+	}
+	p.change(offset, offset, (*run).endDelay)
+	return true
+}
+
+// mayHaveFailed reports whether any record of a run can have an error. A push failure that does not count is a snooze.
+func (r *run) mayHaveFailed() bool {
+	if g := r.page; g != nil {
+		return g.retries > 0 || g.tried > 0
+	}
+	return r.deliveries > 0 || r.cause.IsSnoozed()
+}
+
+// latestError returns the longest text that the partition has of a run's last error. During an outage the reason is
+// shortened sooner than the history, and only the history describes a lost worker.
+func (r *run) latestError() string {
+	if r.history == "" || r.reason != "" && !queuewire.IsShortened(r.reason) {
+		return r.reason
+	}
+	h, _ := r.history.Unpack() // this package has packed it
+	if n := len(h.Attempts); n > 0 && h.Attempts[n-1].Counted {
+		return cmp.Or(h.Attempts[n-1].Error.String(), r.reason)
+	}
+	return r.reason
+}

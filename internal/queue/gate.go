@@ -22,6 +22,9 @@ type Caller struct {
 	Listener  string         // such as HTTP: its name in the audit log, and the client id for quotas
 	ClientID  string         // of a client of Kafka's protocol: it counts for quotas in place of Listener
 	Agent     string         // its User-Agent, which names it in the list of workers
+	// WorkerID identifies the caller's process, and WorkerHost its machine or pod. Both are optional. They only affect how
+	// workers are listed and counted: jobs belong to a take, so several processes may share an id.
+	WorkerID, WorkerHost string
 	// LoginOptional says that its port would also serve it without a login.
 	LoginOptional bool
 

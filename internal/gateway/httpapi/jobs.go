@@ -46,18 +46,26 @@ func (r *request) decodeAcks() ([]string, error) {
 
 // The optional headers of a take. They are not in the query, because release 0.5 would refuse them there.
 const (
-	workerHeader    = "Fanfold-Worker"    // the worker's name for histories; it may be percent-encoded
+	workerHeader    = "Fanfold-Worker"    // the worker's name in lists and histories; it may be percent-encoded
 	isolationHeader = "Fanfold-Isolation" // true: the worker honours run_alone
 	takeIDHeader    = "Fanfold-Take-Id"
+
+	workerIDHeader   = "Fanfold-Worker-Id" // a worker also sends it when it settles or extends jobs
+	workerHostHeader = "Fanfold-Worker-Host"
 )
+
+// percentDecoded decodes a header's value, or returns it unchanged if it is not valid percent-encoding.
+func percentDecoded(value string) string {
+	if decoded, err := url.PathUnescape(value); err == nil {
+		return decoded
+	}
+	return value
+}
 
 // describeWorker adds the headers of a take to it.
 func (r *request) describeWorker(take *queueapi.Take) {
 	header := r.http.Header
-	take.Worker = header.Get(workerHeader)
-	if decoded, err := url.PathUnescape(take.Worker); err == nil {
-		take.Worker = decoded
-	}
+	take.Worker = percentDecoded(header.Get(workerHeader))
 	switch value := header.Get(isolationHeader); strings.ToLower(value) {
 	case "true":
 		take.Isolates = true

@@ -29,6 +29,8 @@ func login(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymou
 	}
 	address, _ := netip.ParseAddrPort(r.RemoteAddr) // no ACL for an address fits an invalid one
 	from := queueapi.Caller{Principal: principal.Anonymous, Address: address, Listener: listenerName, Agent: r.UserAgent(), LoginOptional: optional}
+	from.WorkerID = r.Header.Get(workerIDHeader)
+	from.WorkerHost = percentDecoded(r.Header.Get(workerHostHeader))
 	switch {
 	case r.Header.Get("Authorization") != "" || gateway.HasCertificate(r):
 		return gateway.Login(r, queues, from)

@@ -16,6 +16,9 @@ type Advice struct {
 
 	Consumers int `json:"consumers"`        // the current number
 	Needed    int `json:"consumers_needed"` // the advised number
+	// Processes is the part of Consumers that is HTTP workers with an id, and Hosts is on how many machines or pods those run.
+	Processes int `json:"processes,omitempty"`
+	Hosts     int `json:"hosts,omitempty"`
 	// Limit says why more consumers would not help, such as too few partitions. It is empty if
 	// there is no such limit.
 	Limit string `json:"limit,omitempty"`
@@ -98,8 +101,10 @@ type Sample struct {
 	Oldest     time.Duration
 
 	Consumers int
+	Processes int  // as in Advice
+	Hosts     int  // as in Advice
 	Busy      int  // consumers that work on something
-	Takes     int  // the part of Busy that is takes over HTTP or SQS
+	Takes     int  // the part of Busy that is takes over HTTP or SQS, without a worker id
 	AutoAck   int  // consumers that do not acknowledge
 	Standby   int  // they wait to become the single active consumer, and are not in Consumers
 	Single    bool // only one consumer gets records

@@ -62,6 +62,8 @@ type LeaderReading struct {
 	Leasing bool
 	// Gateways has the entry of Busy for each of these leases that stands for AMQP's consumers.
 	Gateways []uint64 `json:",omitempty"`
+	// TakesByWorker says whose the other leases are. Older nodes do not send it, so each of their takes counts as a worker.
+	TakesByWorker []WorkerTakes `json:",omitempty"`
 
 	// Timed is always true. Nodes of release 0.5 ignore Served and Serving without it.
 	Timed   bool
@@ -82,6 +84,8 @@ type Meter struct {
 	consumers map[string]share.Served // the totals of AMQP's consumers, by their ids
 	backlog   bool                    // records were ready
 	single    bool                    // the last consumers allowed only one to be active
+
+	processes processes
 
 	queues map[string]*stallDetector // by topic
 }
@@ -248,7 +252,9 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		}
 	}
 	m.leaveOutLater(s, unread)
-	m.leaders, s.Busy = leaders, len(busy)
+	m.leaders = leaders
+	s.Busy = len(busy) - m.processes.takes + len(m.processes.busy)
+	s.Takes -= m.processes.takes
 }
 
 // leaveOutLater corrects s so that a delayed record arrives when it becomes deliverable, not when

@@ -10,6 +10,11 @@ import (
 // callerGone is how long after its last call a caller without jobs counts as a consumer.
 const callerGone = 15 * time.Second
 
+// hasLeft reports whether a worker that polls has no jobs, and has stopped asking for some.
+func hasLeft(w *queuewire.Worker, now time.Time) bool {
+	return w.Held == 0 && w.Waiting == 0 && now.Sub(time.UnixMilli(w.LastSeen)) >= callerGone
+}
+
 // countWorkers adds the workers that are no members of the group to s.Consumers.
 func (m *Meter) countWorkers(r *Reading, s *Sample) {
 	consumers, single := 0, 0
@@ -28,7 +33,10 @@ func (m *Meter) countWorkers(r *Reading, s *Sample) {
 			s.AutoAck++
 		}
 	}
-	workers := consumers - s.Standby + countCallers(r)
+	m.processes = findProcesses(r, m.processes.hosts)
+	s.Processes = len(m.processes.hosts)
+	s.Hosts = m.processes.countHosts()
+	workers := consumers - s.Standby + s.Processes + countCallers(r, m.processes.takes)
 	if present := r.Consumers + workers + s.Standby; present > 0 {
 		m.single = single == present && workers <= 1
 	}
@@ -44,9 +52,9 @@ func (m *Meter) countWorkers(r *Reading, s *Sample) {
 	s.Consumers, s.Single = s.Consumers+workers, m.single
 }
 
-// countCallers returns the number of workers over HTTP and SQS. Many of them can look like one caller, as
-// behind a proxy. So it counts the takes that hold jobs or wait for some, and the callers between two takes.
-func countCallers(r *Reading) int {
+// countCallers returns the number of workers over HTTP and SQS that send no id. Many of them can look like one
+// caller, as behind a proxy. So it counts the takes that hold jobs or wait for some, and the callers between two takes.
+func countCallers(r *Reading, identifiedTakes int) int {
 	takes, holding, idle := 0, 0, 0
 	active := map[string]bool{} // the callers that were seen just now; one is listed for each topic that it polls
 	for i := range r.Leaders {
@@ -54,7 +62,7 @@ func countCallers(r *Reading) int {
 	}
 	for i := range r.Workers {
 		w := &r.Workers[i]
-		if w.Protocol == queuewire.AMQP || w.LastSeen == 0 {
+		if w.Protocol == queuewire.AMQP || w.LastSeen == 0 || w.Identified {
 			continue
 		}
 		idle += w.Waiting
@@ -63,7 +71,7 @@ func countCallers(r *Reading) int {
 			holding += (int(w.Held) + w.Prefetch - 1) / w.Prefetch
 		case w.Held > 0:
 			holding++
-		case w.Waiting == 0 && r.At.Sub(time.UnixMilli(w.LastSeen)) >= callerGone:
+		case hasLeft(w, r.At):
 			continue
 		}
 		active[w.ID] = active[w.ID] || w.Held > 0 || w.Waiting > 0
@@ -73,7 +81,7 @@ func countCallers(r *Reading) int {
 			idle++
 		}
 	}
-	return max(takes, holding) + idle
+	return max(takes-identifiedTakes, holding) + idle
 }
 
 // readConsumers adds the service times of AMQP's consumers. took is the time since the previous reading.

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/register"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol"
@@ -66,6 +67,7 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 			Blocked: stats.Blocked, Limited: stats.Limited, Unread: stats.Unread, Renewed: stats.Renewed, Leases: stats.Leases, Leasing: stats.Leasing,
 			Gateways: stats.Gateways, Timed: true, Served: stats.Served, Serving: stats.Serving,
 		}}
+		r.TakesByWorker = countByWorker(stats.Takes)
 		for p := range stats.Partitions {
 			r.Partitions = append(r.Partitions, p)
 		}
@@ -75,6 +77,18 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 		reports = append(reports, r)
 	}
 	return reports
+}
+
+// countByWorker counts the leases of takes by their worker's id in the register.
+func countByWorker(takes []string) (counts []advice.WorkerTakes) {
+	byID := map[string]int{}
+	for _, member := range takes {
+		byID[register.IDOf(member)]++
+	}
+	for id, n := range byID {
+		counts = append(counts, advice.WorkerTakes{ID: id, Takes: n})
+	}
+	return counts
 }
 
 // encodeQueuesAsk returns the request to another node: the call, and who asks (int32,
@@ -196,6 +210,7 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	}
 	sum.Busy = append(sum.Busy, l.Busy...)
 	sum.Gateways = append(sum.Gateways, l.Gateways...)
+	sum.TakesByWorker = append(sum.TakesByWorker, l.TakesByWorker...)
 	sum.Served.Add(l.Served)
 	sum.Serving.Add(l.Serving)
 }

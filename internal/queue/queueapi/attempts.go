@@ -78,11 +78,11 @@ func (s *Service) fitOutcome(o Outcome) Outcome {
 }
 
 // workerName returns the name of a caller in histories: the one that it has given, or else its User-Agent and address.
-func workerName(given string, who register.Caller) string {
+func workerName(who register.Caller) string {
 	name := cmp.Or(who.Name, who.Protocol)
 	switch {
-	case given != "":
-		return register.CleanName(given)
+	case who.GivenName != "":
+		return who.GivenName
 	case who.Address.IsValid():
 		return name + " at " + who.Address.String()
 	}

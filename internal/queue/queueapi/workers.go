@@ -62,21 +62,26 @@ func (s *Service) WallClock() *clock.Clock { return inner(s).WallClock() }
 // Now returns the node's wall-clock time.
 func (s *Service) Now() time.Time { return s.WallClock().Now() }
 
-// visit enters a call in the register. most is how many jobs it asks for.
-func (s *Service) visit(c Caller, q lease.Queue, most int) (register.Visit, register.Caller) {
+// visit enters a call in the register. most is how many jobs it asks for, and name is the worker's name in a take.
+func (s *Service) visit(c Caller, q lease.Queue, most int, name string) (register.Visit, register.Caller) {
 	product, _, _ := strings.Cut(c.Agent, " ") // AWS's libraries vary the rest from call to call
 	who := register.Caller{Protocol: c.Listener, User: c.Principal.Name, Name: register.CleanName(product), Address: c.Address.Addr().Unmap()}
+	who.GivenName = register.CleanName(name)
+	if c.WorkerID != "" {
+		who.ID = register.HashID(c.WorkerID)
+		who.Host = register.CleanName(c.WorkerHost)
+	}
 	return inner(s).Register.Begin(Workplace{Group: q.Group, Topic: q.Topic.ID}, who, most), who
 }
 
 // takeAs is Leases.Take for a caller that the register lists.
 func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queue, take Take) (jobs []Job, err error) {
-	visit, who := s.visit(c, from, take.Max)
+	visit, who := s.visit(c, from, take.Max, take.Worker)
 	if e := s.Definitions().Queue(q); e.Works() && e.Closing && !e.Sealed { // it is about to be deleted as unused
 		err = s.Keep(ctx, e)
 	}
 	take.Mark = who.Mark()
-	take.Worker = workerName(take.Worker, who)
+	take.Worker = workerName(who)
 	if err == nil {
 		var waiting *register.Wait
 		if !take.Look { // a caller that only looks would not start the jobs, so it is no idle worker
@@ -110,7 +115,7 @@ func (s *Service) settleAs(ctx context.Context, c Caller, q Queue, from lease.Qu
 	if o.Verdict.Extends() {
 		holds = s.lockOf(q, o.Time)
 	}
-	visit, _ := s.visit(c, from, 0)
+	visit, _ := s.visit(c, from, 0, "")
 	defer visit.End(holds)
 	return inner(s).Leases.Settle(ctx, from, receipts, o)
 }

@@ -17,9 +17,9 @@ type Worker struct {
 	Protocol string `json:"protocol"` // empty: it stands for all who hold jobs and are not known
 	User     string `json:"user"`
 	Address  string `json:"address"`
-	Name     string `json:"name"` // its client id, the name of its connection, or its User-Agent
+	Name     string `json:"name"` // its client id, the name of its connection, its Fanfold-Worker header, or its User-Agent
 	Node     int32  `json:"node"` // where it was last seen; −1: not known
-	// Only the Go library and `queue work` tell these.
+	// The libraries and `queue work` report Host. Only the Go library and `queue work` report Program.
 	Host    string `json:"host,omitempty"`
 	Program string `json:"program,omitempty"`
 	// Prefetch is how many jobs it may hold, or asks for at a time. 0 means no limit.
@@ -29,6 +29,8 @@ type Worker struct {
 	Since     int64 `json:"since,omitempty"`
 	LastSeen  int64 `json:"last_seen,omitempty"` // only for a worker that polls
 	Waiting   int   `json:"waiting,omitempty"`   // its open long polls
+	// Identified is true for an HTTP worker that sends a worker id. Other pollers may be many programs behind one address.
+	Identified bool `json:"identified,omitempty"`
 
 	// The rest is only for AMQP.
 	Tag       string `json:"consumer_tag,omitempty"` // empty: it uses basic.get

@@ -55,19 +55,42 @@ type workers struct {
 	endedWaits queuewire.Waits
 }
 
-// Caller is a worker without a connection. Programs that agree in all of this count as one.
+// Caller is a worker without a connection. Calls with the same key count as one worker.
 type Caller struct {
 	Protocol, User, Name string
 	Address              netip.Addr
+	// ID is the result of HashID, or 0 if the worker sends no id.
+	ID uint64
+	// GivenName and Host are what the worker says about itself. Only takes have them.
+	GivenName, Host string
+}
+
+// HashID reduces a worker id of any length to a number. It returns 0 only for an empty id.
+func HashID(id string) uint64 {
+	if id == "" {
+		return 0
+	}
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(id)) // never fails
+	return max(1, h.Sum64())
+}
+
+// key returns the fields that identify the caller. An id replaces the address, which can vary behind proxies.
+func (c Caller) key() Caller {
+	if c.ID != 0 {
+		return Caller{Protocol: c.Protocol, User: c.User, ID: c.ID}
+	}
+	return Caller{Protocol: c.Protocol, User: c.User, Name: c.Name, Address: c.Address}
 }
 
 // Mark returns the mark for the caller's leases. It is the same on all nodes.
 func (c Caller) Mark() lease.Mark {
+	c = c.key()
 	var room [256]byte
 	b := append(append(append(c.Address.AppendTo(room[:0]), c.Protocol...), c.User...), 0)
 	h := fnv.New64a()
 	_, _ = h.Write(append(b, c.Name...)) // never fails
-	return lease.NewMark(h.Sum64())
+	return lease.NewMark(h.Sum64() ^ c.ID)
 }
 
 // calls is what a node knows of a Caller.
@@ -76,6 +99,25 @@ type calls struct {
 	holdsUntil  time.Time // at the latest, as far as this node knows
 	most        int
 	waiting     int
+
+	who Caller
+}
+
+// newCalls copies the caller's texts, because they may be parts of a request.
+func newCalls(c Caller, now time.Time) *calls {
+	who := Caller{Protocol: c.Protocol, User: strings.Clone(c.User), Name: strings.Clone(c.Name), Address: c.Address, ID: c.ID}
+	return &calls{first: now, who: who}
+}
+
+// noteTake records what a take says about its worker.
+func (k *calls) noteTake(c Caller, most int) {
+	if k.most == 0 {
+		k.who.GivenName = strings.Clone(c.GivenName)
+		k.who.Host = strings.Clone(c.Host)
+	} else if c.ID == 0 && c.GivenName != k.who.GivenName {
+		k.who.GivenName = "" // several programs share this entry, so no name fits all of its jobs
+	}
+	k.most = most
 }
 
 // New returns a Register without workers.
@@ -141,14 +183,17 @@ func (r *Register) Begin(q Queue, c Caller, most int) Visit {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w, now := r.use(q), time.Now()
-	v := Visit{r, q, w.callers[c], min(most, 1)}
+	v := Visit{r, q, w.callers[c.key()], min(most, 1)}
 	if v.calls == nil && len(w.callers) < maxCallers && r.mu.callers < maxAllCallers {
-		c.User, c.Name, v.calls = strings.Clone(c.User), strings.Clone(c.Name), &calls{first: now} // they may be parts of a request
-		w.callers[c] = v.calls
+		v.calls = newCalls(c, now)
+		w.callers[v.calls.who.key()] = v.calls
 		r.mu.callers++
 	}
 	if w.waiting += v.waits; v.calls != nil {
-		v.calls.last, v.calls.most = now, cmp.Or(most, v.calls.most)
+		v.calls.last = now
+		if most > 0 {
+			v.calls.noteTake(c, most)
+		}
 		v.calls.waiting += v.waits
 	}
 	return v
@@ -196,9 +241,11 @@ func (r *Register) Report(q Queue, wall *clock.Clock) (report Report) {
 	for member := range w.members {
 		report.Workers = append(report.Workers, *member)
 	}
-	for c, calls := range w.callers {
+	for _, calls := range w.callers {
+		c := calls.who
 		worker := Worker{
-			ID: c.Mark().String(), Protocol: c.Protocol, User: c.User, Address: "the broker", Name: c.Name,
+			ID: c.Mark().String(), Protocol: c.Protocol, User: c.User, Address: "the broker",
+			Name: cmp.Or(c.GivenName, c.Name), Host: c.Host, Identified: c.ID != 0,
 			Prefetch: calls.most, Since: wall.At(calls.first).UnixMilli(), LastSeen: wall.At(calls.last).UnixMilli(), Waiting: calls.waiting,
 		}
 		if c.Address.IsValid() {

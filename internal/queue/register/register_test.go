@@ -2,6 +2,8 @@ package register
 
 import (
 	"log/slog"
+	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -56,5 +58,34 @@ func TestANameIsOneShortLine(t *testing.T) {
 	got := CleanName("a\x1b[2J\n\xff" + strings.Repeat("ä", 1000))
 	if want := "a\ufffd[2J\ufffd\ufffd" + strings.Repeat("ä", maxName-7); got != want {
 		t.Errorf("the name is %q", got)
+	}
+}
+
+func TestCallersAreListedByIDUnderTheirGivenNames(t *testing.T) {
+	q := Queue{Group: "g"}
+	takes, acks := New(new(pauseclock.Clock)), New(new(pauseclock.Clock))
+	for _, c := range []Caller{
+		{ID: HashID("1"), GivenName: "first"},
+		{ID: HashID("1"), GivenName: "first", Address: netip.IPv6Loopback()},
+		{ID: HashID("2"), GivenName: "second"},
+		{ID: HashID("2"), GivenName: "another user", User: "other"},
+		{Name: "curl", GivenName: "script"},
+		{Name: "shared", GivenName: "a"},
+		{Name: "shared", GivenName: "b"},
+		{Name: "shared", GivenName: "a"},
+	} {
+		takes.Begin(q, c, 1).End(0)
+		c.GivenName = ""
+		takes.Begin(q, c, 0).End(0)
+		acks.Begin(q, c, 0).End(0)
+	}
+	wall := clock.Alone(slog.Default())
+	var names []string
+	for _, w := range Merge([]Report{acks.Report(q, wall), takes.Report(q, wall)}) {
+		names = append(names, w.Label())
+	}
+	slices.Sort(names)
+	if want := []string{"another user", "first", "script", "second", "shared"}; !slices.Equal(names, want) {
+		t.Errorf("the workers are %q, want %q", names, want)
 	}
 }

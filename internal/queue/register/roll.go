@@ -110,6 +110,10 @@ func combine(a, b *Worker) *Worker {
 	if b.LastSeen > a.LastSeen || b.LastSeen == a.LastSeen && b.Node < a.Node {
 		a, b = b, a
 	}
+	if a.LastSeen > 0 && a.Prefetch == 0 { // this node has seen no take, and only takes name their worker
+		a.Name = b.Name
+		a.Host = b.Host
+	}
 	if a.LastSeen == 0 || a.Prefetch == 0 { // of a caller, its last take counts
 		a.Prefetch = max(a.Prefetch, b.Prefetch)
 	}

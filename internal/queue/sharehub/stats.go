@@ -37,6 +37,8 @@ type Stats struct {
 	// Leases is how many of these members are leases. Leasing says that one has asked for jobs lately.
 	Leases  int
 	Leasing bool
+	// Takes has the member name of each of these leases that belongs to a take.
+	Takes []string
 	// Gateways has the hash of each of these leases that stands for AMQP's consumers. Serving lacks their jobs.
 	Gateways []uint64
 	Serving  share.Serving
@@ -203,6 +205,9 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 			kind := share.KindOf(member)
 			if kind != share.Member {
 				s.Leases++
+			}
+			if kind == share.Take {
+				s.Takes = append(s.Takes, member)
 			}
 			if kind == share.Gateway {
 				s.Gateways = append(s.Gateways, h.Sum64())

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -100,13 +101,13 @@ func (s *Scaler) call(w http.ResponseWriter, r *http.Request) error {
 	if group == "" {
 		return &status{invalidArgument, "the trigger names no group: set group in its metadata"}
 	}
+	each, err := strconv.Atoi(cmp.Or(metadata["consumersPerPod"], "1"))
+	if err != nil || each < 1 {
+		return &status{invalidArgument, fmt.Sprintf("consumersPerPod is %q; it must be a whole number from 1 on", metadata["consumersPerPod"])}
+	}
 	switch method {
 	case "GetMetricSpec":
 		// Kubernetes divides the metric by this target, and rounds up.
-		each, err := strconv.Atoi(cmp.Or(metadata["consumersPerPod"], "1"))
-		if err != nil || each < 1 {
-			return &status{invalidArgument, fmt.Sprintf("consumersPerPod is %q; it must be a whole number from 1 on", metadata["consumersPerPod"])}
-		}
 		return writeMessage(w, metric(metricName, each))
 	case "StreamIsActive":
 		return s.stream(w, r, group)
@@ -125,7 +126,22 @@ func (s *Scaler) call(w http.ResponseWriter, r *http.Request) error {
 	if a.State == advice.Unknown || a.State == advice.Watching && a.Consumers > 0 {
 		return &status{unavailable, a.Reason}
 	}
-	return writeMessage(w, metric(name, a.Needed))
+	return writeMessage(w, metric(name, metricValue(a, each)))
+}
+
+// metricValue returns the number that Kubernetes divides by consumersPerPod to get the number of pods.
+//
+// A trigger may have set consumersPerPod to the number of takes that a pod has open, because a worker without an id
+// counts once for each take. When the same worker starts to send an id, it counts once, and the division would remove
+// most pods. So each host of such workers weighs at least as much as a whole pod.
+func metricValue(a *advice.Advice, consumersPerPod int) int {
+	if a.Processes == 0 {
+		return a.Needed
+	}
+	others := max(0, a.Consumers-a.Processes)
+	weight := float64(others) + max(float64(a.Processes), float64(a.Hosts)*float64(consumersPerPod))
+	value := float64(a.Needed) * weight / float64(others+a.Processes)
+	return int(min(math.Ceil(value), math.MaxInt32))
 }
 
 // advice asks for one consumer if the group does not exist. A group without members expires, and

@@ -156,3 +156,26 @@ func FuzzRequest(f *testing.F) {
 		_, _ = readMessage(io.LimitReader(bytes.NewReader(b), int64(len(b)))) // must not panic
 	})
 }
+
+func TestConsumersPerPodLeavesEnoughPods(t *testing.T) {
+	for name, c := range map[string]struct {
+		advice advice.Advice
+		perPod string
+		value  int
+	}{
+		"workers without ids":           {advice.Advice{Consumers: 30, Needed: 60}, "10", 6 * 10},
+		"the same pods with ids":        {advice.Advice{Consumers: 3, Processes: 3, Hosts: 3, Needed: 6}, "10", 6 * 10},
+		"one of these pods has an id":   {advice.Advice{Consumers: 21, Processes: 1, Hosts: 1, Needed: 42}, "10", 6 * 10},
+		"four processes in each pod":    {advice.Advice{Consumers: 12, Processes: 12, Hosts: 3, Needed: 24}, "4", 6 * 4},
+		"four processes with ten takes": {advice.Advice{Consumers: 12, Processes: 12, Hosts: 3, Needed: 24}, "40", 6 * 40},
+		"pods that share a host name":   {advice.Advice{Consumers: 3, Processes: 3, Hosts: 1, Needed: 6}, "1", 6},
+	} {
+		s := &Scaler{Advice: func(context.Context, string) (*advice.Advice, error) { return &c.advice, nil }}
+		request := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), ref("group", "g", "consumersPerPod", c.perPod))
+		request = protowire.AppendString(protowire.AppendTag(request, 2, protowire.BytesType), "m")
+		messages, _, text := call(t, s, "GetMetrics", request)
+		if want := metric("m", c.value); len(messages) != 1 || !bytes.Equal(messages[0], want) {
+			t.Errorf("%s: got %v %s, want %v", name, messages, text, want)
+		}
+	}
+}

@@ -30,7 +30,7 @@ interface TakeResponse {
   outcomes?: boolean;
 }
 
-/** The name of this process in the history of a job. */
+/** The name of this process in the list of workers and in the history of a job. */
 function workerName(): string {
   return `${basename(process.argv[1] ?? "node")} on ${hostname()}`;
 }
@@ -43,7 +43,7 @@ function isBefore05(response: TakeResponse): boolean {
 export class Takes {
   /** Whether the broker may be holding a take until jobs arrive. */
   polling = false;
-  readonly #headers = { "fanfold-worker": encodeURIComponent(workerName()), "fanfold-isolation": "true" };
+  readonly #headers = { "fanfold-worker": encodeURIComponent(workerName()), "fanfold-worker-host": encodeURIComponent(hostname()), "fanfold-isolation": "true" };
   /** The ids of the takes that are being abandoned. */
   readonly #abandoning = new Set<string>();
   /** The ids of the open takes that are not abandoned. */

@@ -1,12 +1,18 @@
 import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
+import { hostname } from "node:os";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf } from "./errors.js";
 import { Login, type Credentials } from "./login.js";
 import { Request, ResponseTimes, race } from "./requests.js";
 import { backoff, setPatientTimeout } from "./timers.js";
 import { errorOf } from "./wire.js";
+
+/** The id under which the brokers count this process as one worker. It is not random, so that all threads agree on it. */
+function workerId(): string {
+  return process.env["FANFOLD_WORKER_ID"] || `${hostname()}-${process.pid}-${performance.timeOrigin}`;
+}
 
 export interface Connection extends Credentials {
   /** The HTTP ports of some nodes. The default is http://localhost:9094. */
@@ -155,6 +161,7 @@ function asOutage(cause: FanfoldError): FanfoldError {
 
 /** Sends requests to one node, and moves to another one when a request fails or is late. */
 export class Transport {
+  readonly #headers = { "content-type": "application/json", "user-agent": "fanfold-typescript", "fanfold-worker-id": encodeURIComponent(workerId()) };
   readonly timeoutMs: number;
   readonly #nodes: Endpoint[];
   readonly #login: Login;
@@ -250,7 +257,7 @@ export class Transport {
   async #attempt<T>(node: Endpoint, request: Request<T>, method: string, path: string, options: RequestOptions): Promise<void> {
     const exchange = async (authorization: string | undefined) => {
       if (this.#closed) throw new FanfoldError("closed", "the client is closed");
-      const headers = { "content-type": "application/json", "user-agent": "fanfold-typescript", ...options.headers, ...(authorization && { authorization }) };
+      const headers = { ...this.#headers, ...options.headers, ...(authorization && { authorization }) };
       const text = await node.exchange(request, method, path, headers, options.body);
       if (request.status === 401) request.sent = false; // it was not carried out
       return text;

@@ -28,7 +28,7 @@ OPEN_TAKE = POLL + 1.0  # how long a worker waits for an open take to end; a shu
 
 
 def _worker_name() -> str:
-    """Returns the name of this process in the history of a job."""
+    """Returns the name of this process in the list of workers and in the history of a job."""
     path = PurePath(sys.argv[0] if sys.argv else "")
     program = path.parent.name if path.name == "__main__.py" else path.name
     return f"{'python' if program in ('', '-', '-c') else program} on {socket.gethostname()}"
@@ -55,7 +55,11 @@ class Takes:
         self._topic = topic
         self._path = path
         self._leases = leases
-        self._headers = {"Fanfold-Worker": quote(_worker_name(), errors="replace"), "Fanfold-Isolation": "true"}
+        self._headers = {
+            "Fanfold-Worker": quote(_worker_name(), errors="replace"),
+            "Fanfold-Worker-Host": quote(socket.gethostname(), errors="replace"),
+            "Fanfold-Isolation": "true",
+        }
         self._start_late = start_late
         self._requests = OpenRequests()
         self._awaited: set[str] = set()  # the ids of the open takes that are not abandoned

@@ -7,12 +7,14 @@ import json
 import os
 import random
 import re
+import secrets
 import ssl
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
+from urllib.parse import quote
 
 import aiohttp
 
@@ -28,6 +30,7 @@ CALL_LATE = 2.0  # calls such as declare vary too much in their work for the usu
 UPLOAD_RATE = 250_000  # bytes per second; a large request gets this much more time
 MAX_UPLOAD = 10.0  # but no more than this, so that it can still fail over within the default timeout
 LARGE_BODY = 1 << 20  # aiohttp warns about a larger body unless it is a stream
+_RANDOM_ID = secrets.token_hex(8)
 PROBE_WITHIN = 1.0
 REPEAT_WARNING = 10.0
 
@@ -39,6 +42,12 @@ _PROXY_ERRORS = {
     503: ("uncertain", "a proxy has no Fanfold node available"),
     504: ("uncertain", "a proxy timed out waiting for a Fanfold node"),
 }
+
+
+def worker_id() -> str:
+    """Returns the id under which the brokers count this process as one worker."""
+    # The random part separates containers, whose pids are equal. The pid separates the children of a fork.
+    return os.environ.get("FANFOLD_WORKER_ID") or f"{_RANDOM_ID}-{os.getpid()}"
 
 
 def _pause(failures: int) -> float:
@@ -263,7 +272,11 @@ class Transport:
             self._http = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(limit=0, ssl=self.config.tls or True),
                 cookie_jar=aiohttp.DummyCookieJar(),
-                headers={"Content-Type": "application/json", "User-Agent": "fanfold-python"},
+                headers={
+                    "Content-Type": "application/json",
+                    "User-Agent": "fanfold-python",
+                    "Fanfold-Worker-Id": quote(os.fsencode(worker_id())),
+                },
                 timeout=aiohttp.ClientTimeout(),
                 trace_configs=[trace],
             )

@@ -10,11 +10,11 @@ import (
 
 func testView() View {
 	at := time.UnixMilli(1_790_000_000_123)
-	return View{Counts{Ready: 1, Locked: 2, Delayed: 3, Dead: 1 << 40, Blocked: 5, Unread: 6, Offsets: 7, SparedBytes: 8, Oldest: at}, []Run{
+	return View{Counts{Ready: 1, Locked: 2, Delayed: 3, Retrying: 1, Dead: 1 << 40, Blocked: 5, Unread: 6, Offsets: 7, SparedBytes: 8, Oldest: at}, []Run{
 		{First: 1 << 40, Last: 1<<40 + 5, State: Locked, Deliveries: 2, Until: at, Member: "m-1"},
 		{First: 1<<40 + 6, Last: 1<<40 + 6, State: Dead, Deliveries: 5, Reason: "no such customer"},
-		{First: 1<<40 + 7, Last: 1<<40 + 7, State: Delayed, Until: at.Add(time.Hour)},
-	}, "the job at offset 7 is not delivered as its producer asked", Removed{5, 6, 7}, 9}
+		{First: 1<<40 + 7, Last: 1<<40 + 7, State: Delayed, Until: at.Add(time.Hour), Retrying: true, Failure: "timeout"},
+	}, "the job at offset 7 is not delivered as its producer asked", Removed{5, 6, 7}, 9, false}
 }
 
 func TestViewComesBack(t *testing.T) {
@@ -27,6 +27,20 @@ func TestViewComesBack(t *testing.T) {
 	}
 	if _, ok, err := ViewOf(&kmsg.Tags{}); ok || err != nil {
 		t.Errorf("there is a view where no broker sent one: %v", err)
+	}
+}
+
+// A view of release 0.6 ends before the counts of cut-off and retrying records. Nodes decode and encode it on its way.
+func TestOldLeaderDoesNotReportZeroRetries(t *testing.T) {
+	encoded := Encode(View{Counts: Counts{Delayed: 3}})
+	const countsOfRelease = 8
+	encoded = encoded[:countsBytes+1+2*8+1+1+countsOfRelease*8] // no runs, two counts, no warning, and the priority
+	for range 2 {
+		v, err := Decode(encoded)
+		if err != nil || !v.RetryingUnknown || v.Retrying != 0 {
+			t.Fatalf("%+v, %v", v, err)
+		}
+		encoded = Encode(v)
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // drawOffset returns a record in any state. ok is false if there is none.
@@ -40,6 +42,33 @@ func (m *model) reschedule() {
 	}
 	if !done {
 		m.await()
+	}
+}
+
+// isRetrying reports whether a record waits for a retry.
+func (m *model) isRetrying(offset int64) bool {
+	r := &m.records[offset]
+	return r.status == Available && r.at.After(m.now) && r.deliveries > 0 && !r.snoozed
+}
+
+func (m *model) retryNow() {
+	offset, ok := m.drawOffset()
+	if !ok {
+		return
+	}
+	r := &m.records[offset]
+	want := m.isRetrying(offset)
+	failed := m.p.List(m.now, offset, 1, queuewire.OnlyFailed)
+	if listed := len(failed) == 1 && failed[0].First == offset && failed[0].Retrying; listed != want {
+		m.t.Fatalf("offset %d is listed as %+v, and is %+v", offset, failed, *r)
+	}
+	if got := m.p.RetryNow(m.now, offset); got != want {
+		m.t.Fatalf("RetryNow of offset %d returns %v for %+v", offset, got, *r)
+	}
+	if want {
+		r.at = time.Time{}
+		r.stored = false
+		m.round = append(m.round, offset)
 	}
 }
 

@@ -993,6 +993,7 @@ func againstModel(t *testing.T, paging bool) {
 			"written": func(*rapid.T) { m.written() }, "write dead letters": func(*rapid.T) { m.writeDeadLetters() }, "write more dead letters": func(*rapid.T) { m.writeDeadLetters() },
 			"move the dead letters": func(*rapid.T) { m.moveLetters() }, "set a dead letter aside": func(*rapid.T) { m.setAside() },
 			"discard": func(*rapid.T) { m.discard() }, "bring back": func(*rapid.T) { m.bringBack() },
+			"retry now":  func(*rapid.T) { m.retryNow() },
 			"reschedule": func(*rapid.T) { m.reschedule() }, "show a job": func(*rapid.T) { m.showJob() },
 			"list the delayed": func(*rapid.T) { m.listDue() },
 			"cancel":           func(*rapid.T) { m.cancel() },

@@ -43,7 +43,7 @@ func (r *run) latestError() string {
 		return r.reason
 	}
 	h, _ := r.history.Unpack() // this package has packed it
-	if n := len(h.Attempts); n > 0 && h.Attempts[n-1].Counted {
+	if n := len(h.Attempts); n > 0 && h.Attempts[n-1].Counted && !h.Attempts[n-1].Redriven {
 		return cmp.Or(h.Attempts[n-1].Error.String(), r.reason)
 	}
 	return r.reason

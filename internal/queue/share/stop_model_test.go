@@ -123,13 +123,16 @@ func (m *model) snooze(offset int64, t Verdict, o Options) {
 	}
 }
 
-// checkRunning compares the stops and the snoozed records.
+// checkRunning compares the stops, and the snoozed and retrying records.
 func (m *model) checkRunning() {
-	snoozed, stopped := int64(0), int64(0)
+	var snoozed, stopped, retrying int64
 	for offset := m.p.Start(); offset < m.p.End(); offset++ {
 		r := &m.records[offset]
 		if r.status == Available && r.snoozed && r.at.After(m.now) {
 			snoozed++
+		}
+		if m.isRetrying(offset) {
+			retrying++
 		}
 		if r.status != Acquired {
 			continue
@@ -140,6 +143,9 @@ func (m *model) checkRunning() {
 		if r.stop != 0 {
 			stopped++
 		}
+	}
+	if retrying != m.p.Retrying() {
+		m.t.Fatalf("%d records are retrying, want %d", m.p.Retrying(), retrying)
 	}
 	if snoozed != m.p.Snoozed() || stopped != m.p.stopped {
 		m.t.Fatalf("%d records are snoozed and %d stopped, want %d and %d", m.p.Snoozed(), m.p.stopped, snoozed, stopped)

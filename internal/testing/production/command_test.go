@@ -43,6 +43,8 @@ const (
 
 	// For single jobs.
 	toChangeJob = "describe topic @; delete group @"
+	toLookUp    = "read topic @; describe group @"
+	toRetryNow  = "read topic @; delete group @"
 	toEditJob   = toRedrive + "; write topic @"
 
 	// For a queue without dead letters.
@@ -124,6 +126,8 @@ var commandRows = []row{
 	{"queue purge (dead letters)", toRedrive, deadJob, steps{command("queue purge @ --dead-letters --yes"), dead(0)}},
 	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
 	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
+	{"queue retry-now (unreleased)", toRetryNow, retryingJob, steps{command("queue retry-now @ --reason timeout --yes", "retried: 1 job"), ready("@", 1)}},
+	{"job show (dead) (newer)", toLookUp, deadJob, steps{command("job show @:0:0", `state +dead`, "bad-address", "!note")}},
 	{"job show (history) (since 0.6)", toPeek, deadJob, steps{command("job show @:0:0 --full", `rejected +yes +bad-address`)}},
 	{"job show, job find (newer)", toPeek, all(deadJob, addJob), steps{
 		command("job show @:0:0", "dead", "bad-address", job, "!note"), command("job find @ "+job, `@:0:0 +dead`, `@:0:1 +ready`),

@@ -65,7 +65,7 @@ var hiddenRows = []row{
 	), steps{
 		fails(command("queue peek @ --state dead"), "may not see"), fails(command("queue purge @ --dead-letters --yes"), "may not see"),
 		fails(command("queue redrive @ --from @-dead --yes"), "describe group @-dead"), fails(command("job retry @:0:0 --from @-dead"), "describe group @-dead"),
-		command("job show @:0:0", "may be dead"), ready("@-dead", 1),
+		command("job show @:0:0", `state +dead`, "!@-dead"), ready("@-dead", 1),
 	}},
 	{"delete (console)", toDestroy, all(queue, hiddenGroup), steps{page("/group/delete?name=@"), submit(""), queueGone, hiddenJobKept}},
 }

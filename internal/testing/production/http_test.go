@@ -126,6 +126,7 @@ var httpRows = []row{
 	}},
 	{"POST /v1/queues/{name}/purge", toPurge, queueWithJob, steps{api("POST /v1/queues/@/purge", ""), ready("@", 0)}},
 	{"POST /v1/queues/{name}/purge (dead letters)", toRedrive, deadJob, steps{api("POST /v1/queues/@/purge?dead=true", ""), dead(0)}},
+	{"POST /v1/queues/{name}/retry-now", toRetryNow, retryingJob, steps{api("POST /v1/queues/@/retry-now?q=error:timeout", ""), ready("@", 1)}},
 	{"POST /v1/queues/{name}/redrive", toRedrive, deadJob, steps{api("POST /v1/queues/@/redrive", ""), ready("@", 1), dead(0)}},
 	{"GET /v1/jobs/{job}, GET /v1/queues/{name}/jobs", toPeek, all(deadJob, addJob), steps{
 		api("GET /v1/jobs/@:0:0", "", `"state":"dead"`, "bad-address", "!notes"), api("GET /v1/queues/@/jobs?q="+job, "", "@:0:0", "@:0:1", "!notes"),

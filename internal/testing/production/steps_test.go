@@ -96,6 +96,7 @@ var (
 	addJob       = asAdmin(publish, ready("@", 1))
 	killJob      = asAdmin(take, reject, dead(1), ready("@", 0))
 	queueWithJob = all(queue, addJob)
+	retryingJob  = all(queueWithJob, take, api("POST /v1/queues/@/nack", `{"receipts":["{receipt}"],"delay":"1h","reason":"timeout"}`), queueHas(`"retrying":1`))
 	deadJob      = all(queueWithJob, killJob)
 	topicWithJob = all(topic("@"), publish)
 	groupBehind  = all(topicWithJob, soon(commitStart))

@@ -105,21 +105,22 @@ func TestRoutesAndPrincipals(t *testing.T) {
 
 	const workers, keepers, writers = "worker keeper root", "keeper root", "publisher keeper root"
 	allowed := map[string]string{ // by route: who may use it
-		"GET /v1/openapi.json":           strings.Join(users, " "),
-		"GET /v1/queues":                 strings.Join(users, " "),
-		"PUT /v1/queues/{name}":          workers, // it exists, and the call names no setting
-		"GET /v1/queues/{name}":          "viewer keeper root",
-		"DELETE /v1/queues/{name}":       keepers,
-		"POST /v1/queues/{name}/take":    workers,
-		"POST /v1/queues/{name}/ack":     workers,
-		"POST /v1/queues/{name}/nack":    workers,
-		"POST /v1/queues/{name}/snooze":  workers,
-		"POST /v1/queues/{name}/reject":  workers,
-		"POST /v1/queues/{name}/extend":  workers,
-		"POST /v1/queues/{name}/abandon": workers,
-		"GET /v1/queues/{name}/messages": workers,
-		"POST /v1/queues/{name}/purge":   keepers,
-		"POST /v1/queues/{name}/redrive": keepers,
+		"GET /v1/openapi.json":             strings.Join(users, " "),
+		"GET /v1/queues":                   strings.Join(users, " "),
+		"PUT /v1/queues/{name}":            workers, // it exists, and the call names no setting
+		"GET /v1/queues/{name}":            "viewer keeper root",
+		"DELETE /v1/queues/{name}":         keepers,
+		"POST /v1/queues/{name}/take":      workers,
+		"POST /v1/queues/{name}/ack":       workers,
+		"POST /v1/queues/{name}/nack":      workers,
+		"POST /v1/queues/{name}/snooze":    workers,
+		"POST /v1/queues/{name}/reject":    workers,
+		"POST /v1/queues/{name}/extend":    workers,
+		"POST /v1/queues/{name}/abandon":   workers,
+		"GET /v1/queues/{name}/messages":   workers,
+		"POST /v1/queues/{name}/purge":     keepers,
+		"POST /v1/queues/{name}/redrive":   keepers,
+		"POST /v1/queues/{name}/retry-now": keepers,
 
 		"GET /v1/queues/{name}/jobs":     workers,
 		"GET /v1/jobs/{job}":             workers,

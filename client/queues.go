@@ -85,6 +85,10 @@ type QueueOptions struct {
 	// PushGrace is how long a message may get 502 and above, or time out, without using attempts while that
 	// looks like an outage. A new queue has 1 h. A negative time means none.
 	PushGrace time.Duration
+
+	// RetryFor chooses MaxDeliveries so that a failing message is retried for at least this long, given the queue's
+	// backoff. Set only one of the two.
+	RetryFor time.Duration
 }
 
 // configs returns the configs of the queue that the options name.
@@ -121,11 +125,17 @@ func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOpt
 	if err := cmp.Or(err, wrongPush); err != nil {
 		return fmt.Errorf("create queue %s: %w", queue, err)
 	}
-	_, err = c.makeQueue(ctx, c.groups, queuewire.Spec{
+	spec := queuewire.Spec{
 		Queue: queuewire.Queue{Topic: queue, Group: cmp.Or(options.Group, queue)}, Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
 		Configs: options.configs(fields), NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
 		DeadLetterQueue: options.DeadLetterQueue, Push: push,
-	})
+	}
+	if options.RetryFor != 0 {
+		if spec.RetryForMillis, err = setting.RetryForMillis(options.RetryFor, spec.Configs); err != nil {
+			return fmt.Errorf("create queue %s: QueueOptions.RetryFor: %w", queue, err)
+		}
+	}
+	_, err = c.makeQueue(ctx, c.groups, spec)
 	if queuewire.CauseOf(err) == queuewire.WasDeleted {
 		return fmt.Errorf("create queue %s: %w, and its finished messages would run again; say where it begins, "+
 			"with QueueOptions.Start (StartOldest or StartNow), or with: fanfold queue create --from", queue, err)

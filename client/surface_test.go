@@ -84,6 +84,8 @@ func TestTypedQueueOptions(t *testing.T) {
 		}
 	}
 	want(map[string]string{setting.Visibility: "5000", setting.Deliveries: "3", setting.Backoff: "2000", setting.MaxBackoff: "60000", setting.Order: "key"})
+	must(t, c.CreateQueue(t.Context(), "jobs", client.QueueOptions{RetryFor: time.Minute}))
+	want(map[string]string{setting.Deliveries: "7", setting.Backoff: "2000"})
 	must(t, c.CreateQueue(t.Context(), "jobs", client.QueueOptions{MaxDeliveries: -1, Backoff: -1}))
 	want(map[string]string{setting.Visibility: "5000", setting.Deliveries: "-1", setting.Backoff: "0", setting.Order: "key"})
 
@@ -97,6 +99,8 @@ func TestTypedQueueOptions(t *testing.T) {
 		{"MaxDeliveries", client.QueueOptions{MaxDeliveries: 1 << 30}}, // the broker refuses this one
 		{"Backoff", client.QueueOptions{Backoff: 500}},
 		{"MaxBackoff", client.QueueOptions{Backoff: time.Minute, MaxBackoff: time.Second}},
+		{"RetryFor", client.QueueOptions{RetryFor: 8}},
+		{"RetryFor", client.QueueOptions{RetryFor: time.Hour, MaxDeliveries: 3}},
 		{"Start", client.QueueOptions{Start: 7}},
 		{"OrderByKey", client.QueueOptions{OrderByKey: true, Configs: map[string]string{setting.Order: "none"}}},
 	} {

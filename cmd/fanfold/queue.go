@@ -21,7 +21,7 @@ becomes a dead letter.
 
 The group has the same name as the topic, unless you pass --group. If a topic
 has several groups, each group receives every record.`,
-		Example: `  fanfold queue create emails                     # once
+		Example: `  fanfold queue create emails --retry-for 8h      # once
   echo 'to: ada' | fanfold produce emails         # publish a job
   fanfold queue work emails --exec './send.sh'    # on as many machines as you like
   fanfold queue describe emails                   # job counts and problems

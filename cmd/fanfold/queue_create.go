@@ -25,6 +25,7 @@ type createQueueFlags struct {
 	deadLetterQueue      string
 	configs              []string
 	from                 string
+	retryFor             time.Duration
 	dryRun               bool
 }
 
@@ -48,7 +49,7 @@ or --max-length none.
 
 New settings also apply to waiting jobs, and may remove some of them. Use
 --dry-run to see how many.`,
-		Example: `  fanfold queue create emails
+		Example: `  fanfold queue create emails --retry-for 8h
   fanfold queue create emails --visibility 30s --max-deliveries 5
   fanfold queue create emails --backoff 10s --max-backoff 10m    # 10s, 20s, 40s ...
   fanfold queue create accounts --order-by-key                   # one job of a customer at a time
@@ -73,6 +74,7 @@ New settings also apply to waiting jobs, and may remove some of them. Use
 	flags.Int32VarP(&f.partitions, "partitions", "p", 0, "`number` of partitions of a new topic (default: the broker's num.partitions)")
 	flags.Int32VarP(&f.replicas, "replicas", "r", 0, "`number` of replicas of each partition of a new topic (default: the broker's if it is set; else 3 with three or more nodes)")
 	flags.Int32Var(&f.replicas, "replication-factor", 0, "the same as --replicas")
+	flags.Var((*durationFlag)(&f.retryFor), "retry-for", "choose --max-deliveries so that a failing job is retried for at least this long")
 	flags.StringVar(&f.deadLetters, "dead-letters", "", "`topic` for dead letters (default: dlq.NAME)")
 	flags.StringVar(&f.deadLetterQueue, "dead-letter-queue", "", "send dead letters to this `queue`, where they become jobs")
 	flags.BoolVar(&f.noDeadLetters, "no-dead-letters", false, "drop jobs that are rejected or fail too often")
@@ -128,7 +130,14 @@ func (f *createQueueFlags) check(cmd *cobra.Command, topic string) (queuewire.Sp
 	if err := f.settings(spec.Configs); err != nil {
 		return spec, err
 	}
-	return spec, f.parse(&spec)
+	err := f.parse(&spec)
+	if err != nil || !changed("retry-for") {
+		return spec, err
+	}
+	if spec.RetryForMillis, err = setting.RetryForMillis(f.retryFor, spec.Configs); err != nil {
+		return spec, usagef("--retry-for: %s", err)
+	}
+	return spec, nil
 }
 
 // parse reads --config and --from. Without --from, a config that says where the group begins counts.

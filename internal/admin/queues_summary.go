@@ -158,8 +158,9 @@ func retrySentences(configs jobs.ConfigList) []string {
 			"To retry for longer, raise --ttl.",
 		}
 	}
+	advice = "To retry for longer, use --retry-for, or raise --max-deliveries or --backoff."
 	if last == longest {
-		advice = "To retry for longer, raise --max-deliveries or --max-backoff."
+		advice = "To retry for longer, use --retry-for, or raise --max-deliveries or --max-backoff."
 	}
 	pauses := units.FormatMillis(last)
 	if first < last {

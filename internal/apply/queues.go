@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -43,7 +44,17 @@ func SpecOf(q *declared.Queue, now time.Time) (s queuewire.Spec, err error) {
 	for name, value := range others {
 		err = cmp.Or(err, admin.AddConfig(&s, name, value))
 	}
-	return s, err
+	if err != nil || q.RetryFor == nil {
+		return s, err
+	}
+	period, err := units.ParseDuration(*q.RetryFor)
+	if err == nil {
+		s.RetryForMillis, err = setting.RetryForMillis(period, s.Configs)
+	}
+	if err != nil {
+		return s, fmt.Errorf("retry_for: %w", err)
+	}
+	return s, nil
 }
 
 func declareQueue(ctx context.Context, c *admin.Client, q *declared.Queue, m declared.Mode) (o declared.Outcome, _ error) {

@@ -65,11 +65,12 @@ type Topic struct {
 
 // Queue has the fields of the HTTP API.
 type Queue struct {
-	Name       string `json:"name" doc:"The name of its topic."`
-	Group      string `json:"group,omitempty" doc:"Its share group. Default: its name."`
-	Partitions int32  `json:"partitions,omitempty" doc:"The number of partitions. It can only grow."`
-	Replicas   int16  `json:"replicas,omitempty" doc:"The number of replicas of each partition. Default: default.replication.factor if it is set, or 3 from three nodes on."`
-	From       string `json:"from,omitempty" doc:"Where a new queue begins on a topic with records: beginning, end or a time."`
+	Name       string  `json:"name" doc:"The name of its topic."`
+	Group      string  `json:"group,omitempty" doc:"Its share group. Default: its name."`
+	Partitions int32   `json:"partitions,omitempty" doc:"The number of partitions. It can only grow."`
+	Replicas   int16   `json:"replicas,omitempty" doc:"The number of replicas of each partition. Default: default.replication.factor if it is set, or 3 from three nodes on."`
+	From       string  `json:"from,omitempty" doc:"Where a new queue begins on a topic with records: beginning, end or a time."`
+	RetryFor   *string `json:"retry_for,omitempty" doc:"Chooses max_deliveries so that a failing job is retried for at least this long, such as 8h."`
 	Settings
 	DeadLetterTopic *string `json:"dead_letter_topic,omitempty" doc:"The topic for dead letters. An empty text means none."`
 	DeadLetterQueue string  `json:"dead_letter_queue,omitempty" doc:"A queue in which dead letters become jobs."`

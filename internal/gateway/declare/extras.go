@@ -89,6 +89,9 @@ func (s *Service) namedBy(q *declared.Queue) map[string]string {
 		named[setting.DeadLetters] = ""
 		named[setting.DeadLettersTo] = ""
 	}
+	if spec.RetryForMillis > 0 {
+		named[setting.Deliveries] = ""
+	}
 	if spec.Push != (queuewire.Push{}) {
 		named[apply.PushSetting] = ""
 	}

@@ -25,6 +25,7 @@ type spec struct {
 	Replicas        *int16            `json:"replicas"`
 	From            *string           `json:"from"`
 	IfDeleted       *string           `json:"if_deleted"`
+	RetryFor        *string           `json:"retry_for"`
 	DeadLetters     *string           `json:"dead_letter_topic"`
 	DeadLetterQueue string            `json:"dead_letter_queue"`
 	Configs         map[string]string `json:"configs"`
@@ -112,6 +113,11 @@ func (r *request) parseSpec() (queuewire.Spec, error) {
 	for _, name := range slices.Sorted(maps.Keys(body.Configs)) {
 		if err := admin.AddConfig(&s, name, body.Configs[name]); err != nil {
 			r.fail("%s", admin.PlainText(err))
+		}
+	}
+	if body.RetryFor != nil {
+		if s.RetryForMillis, err = setting.RetryForMillis(r.duration("retry_for", body.RetryFor), s.Configs); err != nil {
+			r.fail("retry_for: %v", err)
 		}
 	}
 	return s, r.wrong

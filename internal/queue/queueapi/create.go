@@ -139,6 +139,8 @@ func checkSpec(spec *queuewire.Spec) error {
 		return errorf(Invalid, "there cannot be %d partitions with %d replicas", spec.Partitions, spec.Replicas)
 	case spec.DeadLetterQueue != "" && (spec.DeadLetters != "" || spec.NoDeadLetters):
 		return errorf(Invalid, "dead letters can go to another queue, to a topic of their own, or nowhere; choose one")
+	case spec.RetryForMillis < 0:
+		return errorf(Invalid, "the retry period cannot be negative")
 	case spec.From != nil && (spec.From.Kind < queuewire.AtBeginning || spec.From.Kind > queuewire.AtTime):
 		return errorf(Invalid, "%d is no kind of position", spec.From.Kind)
 	}

@@ -275,6 +275,13 @@ func (m *making) configure(ctx context.Context, defaults map[string]string) erro
 	if err != nil {
 		return refusal(kerr.InvalidConfig, queuewire.BadBackoff, "%v", err)
 	}
+	if m.d.RetryForMillis > 0 {
+		more, err := change.RetryFor(m.d.RetryForMillis, int(inner(m.s).Settings().Share.MaxDeliveries))
+		if err != nil {
+			return errorf(Invalid, "%v", err)
+		}
+		notes = append(notes, more...)
+	}
 	if !m.ofGateway {
 		m.made.Notes = slices.Concat(m.made.Notes, notes, change.Surprises())
 	}

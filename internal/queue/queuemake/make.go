@@ -53,6 +53,9 @@ func InSteps(ctx context.Context, to kmsg.Requestor, spec queuewire.Spec) (*queu
 	if spec.Push != (queuewire.Push{}) {
 		return nil, errors.New("a push needs Fanfold 0.5 or later, and a group name of at most 255 bytes")
 	}
+	if spec.RetryForMillis != 0 {
+		return nil, errors.New(queuewire.NoRetryFor)
+	}
 	spec.Configs = maps.Clone(spec.Configs)
 	m := &maker{brokers: brokers{to, spec.DryRun}, spec: spec}
 	topic, err := m.topic(ctx, spec.Topic)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -105,6 +106,9 @@ func NewTimedRequest(millis int32) TimedRequest {
 
 func (r TimedRequest) Timeout() int32 { return r.millis }
 
+// NoRetryFor is the error text for brokers that do not support Spec.RetryForMillis.
+const NoRetryFor = "a retry period needs Fanfold 0.7 or later; upgrade the brokers, or set a delivery limit instead"
+
 // Ask sends the call. The Answer is nil with Apache Kafka, and for most calls about a group whose name has more than
 // 255 bytes. The broker has then done nothing.
 func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
@@ -125,6 +129,9 @@ func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	var a *Answer
 	if r.Src != nil {
 		err = json.Unmarshal(r.CompactBytes(), &a)
+	}
+	if a != nil && a.Failure != nil && strings.Contains(a.Failure.Text, `unknown field "retry_for_ms"`) {
+		a.Failure.Text = NoRetryFor
 	}
 	return a, err
 }

@@ -53,6 +53,9 @@ type Spec struct {
 
 	Configs map[string]string `json:"configs,omitempty"`
 	Unset   []string          `json:"unset,omitempty"` // configs that get their defaults again
+	// RetryForMillis asks the broker to choose the delivery limit, so that a failing job's pauses last at least this
+	// long. It is not stored. Only the broker knows the backoff that the queue will have.
+	RetryForMillis int64 `json:"retry_for_ms,omitempty"`
 
 	DeadLetters     string `json:"dead_letter_topic,omitempty"`
 	SomeDeadLetters bool   `json:"some_dead_letters,omitempty"` // a queue without any gets the usual topic for them

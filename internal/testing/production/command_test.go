@@ -92,6 +92,9 @@ var commandRows = []row{
 		command("queue create @ -p 1"), wholeQueue, spread,
 		command("queue create @ --max-deliveries 7"), queueHas(config("share.delivery.count.limit", "7")),
 	}},
+	{"queue create (retry period) (unreleased)", toCreate, nil, steps{
+		command("queue create @ -p 1 --retry-for 8h"), wholeQueue, queueHas(config("share.delivery.count.limit", "22")),
+	}},
 	{"queue create (dry run) (newer)", toCreate, nil, steps{command("queue create @ --dry-run", "would create"), topicGone("@")}},
 	{"queue create (no dead letters)", toCreateBare, topicWithJob, steps{command("queue create @ --no-dead-letters"), ready("@", 1)}},
 	{"queue create (dead-letter queue)", strings.ReplaceAll(toCreate, "dlq.@", "@-dead"), bareQueue("@-dead"), steps{

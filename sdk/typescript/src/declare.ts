@@ -12,6 +12,8 @@ export interface QueueOptions {
   visibility?: number | undefined;
   maxRunningTime?: number | undefined;
   maxDeliveries?: number | undefined;
+  /** Chooses `maxDeliveries` so that a failing job is retried for at least this long. Set only one of the two. */
+  retryFor?: number | undefined;
   backoff?: number | undefined;
   maxBackoff?: number | undefined;
   dedupWindow?: number | undefined;
@@ -45,7 +47,7 @@ export interface QueueOptions {
   configs?: Record<string, string> | undefined;
 }
 
-const DURATIONS = ["visibility", "maxRunningTime", "backoff", "maxBackoff", "dedupWindow", "ttl"];
+const DURATIONS = ["visibility", "maxRunningTime", "retryFor", "backoff", "maxBackoff", "dedupWindow", "ttl"];
 
 interface Made {
   notes?: string[];
@@ -72,6 +74,9 @@ async function put(transport: Transport, topic: string, group: string | undefine
     return await transport.call<Made>("PUT", queuePath(topic, group), JSON.stringify(body));
   } catch (error) {
     if (!(error instanceof FanfoldError) || !["invalid", "conflict"].includes(error.code)) throw error;
+    if (error.message.includes('unknown field "retryFor"')) {
+      throw new FanfoldError(error.code, `declare ${topic}: retryFor needs Fanfold 0.7 or later; upgrade the brokers, or set maxDeliveries instead`);
+    }
     if (!error.message.includes('unknown field "ifDeleted"')) throw new FanfoldError(error.code, `declare ${topic}: ${error.message}`);
   }
   transport.warn(`declare ${topic}: ifDeleted has no effect, because a broker before Fanfold 0.6 cannot check it`);

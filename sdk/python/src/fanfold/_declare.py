@@ -8,7 +8,7 @@ from ._options import QueueOptions, check_options
 from ._transport import Transport
 from ._wire import FanfoldError, Json, duration, queue_path
 
-DURATIONS = ("visibility", "max_running_time", "backoff", "max_backoff", "dedup_window", "ttl")
+DURATIONS = ("visibility", "max_running_time", "retry_for", "backoff", "max_backoff", "dedup_window", "ttl")
 # Fields of the HTTP API that QueueOptions does not list. They are sent as they are.
 OTHER_FIELDS = ("from", "push", "push_timeout", "push_grace", "push_secret", "new_push_secret", "take_over_push")
 
@@ -40,6 +40,9 @@ async def _put(transport: Transport, topic: str, group: str | None, body: Json) 
     except FanfoldError as error:
         if error.code not in ("invalid", "conflict"):
             raise
+        if 'unknown field "retry_for"' in error.message:
+            reason = "retry_for needs Fanfold 0.7 or later; upgrade the brokers, or set max_deliveries instead"
+            raise FanfoldError(error.code, f"declare {topic}: {reason}") from None
         if 'unknown field "if_deleted"' not in error.message:
             raise FanfoldError(error.code, f"declare {topic}: {_with_option_names(error.message)}") from None
     log.warning("declare %s: if_deleted has no effect, because a broker before Fanfold 0.6 cannot check it", topic)

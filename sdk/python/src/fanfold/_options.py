@@ -24,6 +24,8 @@ class QueueOptions(TypedDict, total=False):
     """The job of a dead worker comes again after this time."""
     max_running_time: Duration
     max_deliveries: int
+    retry_for: Duration
+    """Chooses `max_deliveries` so that a failing job is retried for at least this long. Set only one of the two."""
     backoff: Duration
     max_backoff: Duration
     dedup_window: Duration

@@ -4,11 +4,12 @@ from ._client import AsyncFanfold, BatchHandler, Fanfold, Handler
 from ._history import Attempt, History, JobError, JobInfo
 from ._job import Job, Reject, RetryAfter, Snooze
 from ._message import Message
-from ._options import Middleware, PublishOptions, QueueOptions, ScheduleOptions, SubscribeOptions
+from ._options import JobOptions, Middleware, PublishOptions, QueueOptions, ScheduleOptions, SubscribeOptions
 from ._outbox import publish_tx, publish_tx_async
 from ._publisher import BatchError, Published
 from ._schedules import Schedule
 from ._session import Advice, Depth
+from ._tasks import Enqueued, InvalidArguments, NotATask, Task, TaskCall, Tasks, UnknownTask, current_job
 from ._wire import FanfoldError
 
 __all__ = [
@@ -18,15 +19,19 @@ __all__ = [
     "BatchError",
     "BatchHandler",
     "Depth",
+    "Enqueued",
     "Fanfold",
     "FanfoldError",
     "Handler",
     "History",
+    "InvalidArguments",
     "Job",
     "JobError",
     "JobInfo",
+    "JobOptions",
     "Message",
     "Middleware",
+    "NotATask",
     "PublishOptions",
     "Published",
     "QueueOptions",
@@ -36,6 +41,11 @@ __all__ = [
     "ScheduleOptions",
     "Snooze",
     "SubscribeOptions",
+    "Task",
+    "TaskCall",
+    "Tasks",
+    "UnknownTask",
+    "current_job",
     "publish_tx",
     "publish_tx_async",
 ]

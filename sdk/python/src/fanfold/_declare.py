@@ -13,7 +13,7 @@ DURATIONS = ("visibility", "max_running_time", "retry_for", "backoff", "max_back
 OTHER_FIELDS = ("from", "push", "push_timeout", "push_grace", "push_secret", "new_push_secret", "take_over_push")
 
 
-def _body_of(settings: QueueOptions) -> Json:
+def body_of(settings: QueueOptions) -> Json:
     check_options(settings, QueueOptions, OTHER_FIELDS)
     body = {name: duration(name, value) if name in DURATIONS else value for name, value in settings.items()}
     if "start" in body:
@@ -51,7 +51,7 @@ async def _put(transport: Transport, topic: str, group: str | None, body: Json) 
 
 
 async def declare(transport: Transport, topic: str, group: str | None, settings: QueueOptions) -> None:
-    made = await _put(transport, topic, group, _body_of(settings))
+    made = await _put(transport, topic, group, body_of(settings))
     if made.get("was_deleted"):
         log.warning(
             "declare %s: the queue had been deleted, and now runs the jobs in its topic again, including finished "

@@ -59,8 +59,8 @@ class QueueOptions(TypedDict, total=False):
     """The settings that have no keyword."""
 
 
-class PublishOptions(TypedDict, total=False):
-    """The fields of Message."""
+class JobOptions(TypedDict, total=False):
+    """The options of one job, which Message explains."""
 
     key: str | None
     id: str | None
@@ -68,27 +68,37 @@ class PublishOptions(TypedDict, total=False):
     priority: int | None
     ttl: Duration | None
     headers: Mapping[str, str] | None
+
+
+class PublishOptions(JobOptions, total=False):
+    """The fields of Message."""
+
     encode: Encode | None
 
 
-class SubscribeOptions(TypedDict, total=False):
-    """How a worker works."""
+class WorkOptions(TypedDict, total=False):
+    """The options of every worker."""
 
-    group: str | None
-    """The queue's group. The default is the topic's name."""
     concurrency: int
     """How many handlers run at a time. The default is 1."""
     stop: Flag | None
     """Begins the shutdown when it is set. Without it, SIGINT and SIGTERM do so."""
     grace: Duration | None
     """How long handlers may go on in a shutdown. The default is no limit."""
+
+
+class SubscribeOptions(WorkOptions, total=False):
+    """The options of a worker with a handler."""
+
+    group: str | None
+    """The queue's group. The default is the topic's name."""
     decode: Decode | None
     """Makes `job.data`. The default follows the content-type header. Without one it tries JSON, text and bytes."""
     middleware: Sequence[Middleware] | None
     """Functions `f(job, call_next)` around the handler, the first one outermost. They are async if the handler is."""
 
 
-class ScheduleOptions(TypedDict, total=False):
+class ScheduleTiming(TypedDict, total=False):
     """Give either `cron` or `every`. An option that is left out returns to its default."""
 
     cron: str | None
@@ -103,6 +113,11 @@ class ScheduleOptions(TypedDict, total=False):
     """The limit for `missed="all"`. The default is 100."""
     overlap: Literal["allow", "skip"]
     """With "skip", a tick gets no job while the previous job is unfinished. The default is "allow"."""
+
+
+class ScheduleOptions(ScheduleTiming, total=False):
+    """When a schedule publishes, and the options of its jobs."""
+
     key: str | None
     headers: Mapping[str, str] | None
     encode: Encode | None

@@ -56,13 +56,13 @@ class Session:
         self._workers: dict[Worker, asyncio.Task[None]] = {}
 
     async def publish(self, topic: str, message: Pending) -> Published:
-        [result] = await self._store(topic, [message])
+        [result] = await self.store(topic, [message])
         if isinstance(result, FanfoldError):
             raise result
         return result
 
     async def publish_batch(self, topic: str, messages: list[Pending]) -> list[Published]:
-        results = await self._store(topic, messages)
+        results = await self.store(topic, messages)
         stored = [result for result in results if isinstance(result, Published)]
         if len(stored) < len(results):
             raise BatchError(results)
@@ -121,7 +121,7 @@ class Session:
         await asyncio.gather(*results, return_exceptions=True)
         await self.transport.close()
 
-    async def _store(self, topic: str, messages: list[Pending]) -> list[Published | FanfoldError]:
+    async def store(self, topic: str, messages: list[Pending]) -> list[Published | FanfoldError]:
         outbox = self._outboxes.get(topic) or Outbox(self.transport, topic)
         self._outboxes[topic] = outbox
         try:

@@ -16,7 +16,7 @@ MAX_CAUSE_BYTES = 200
 CUT_MARK = " […] "
 CUT_LINE = "  […]\n"
 UNDERLINE = re.compile(r"^ *[~^]+\n", re.MULTILINE)  # Python marks the expression below each line of code
-LIBRARY = os.path.dirname(__file__)
+LIBRARY = os.path.dirname(__file__) + os.sep
 
 
 def _clip_middle(text: str, limit: int) -> str:
@@ -30,7 +30,7 @@ def _clip_middle(text: str, limit: int) -> str:
 def _entries_of(error: BaseException, causes: int = MAX_CAUSES) -> list[str]:
     """Returns the program's frames in Python's order: those of a cause first, and the most recent call last."""
     frames = traceback.extract_tb(error.__traceback__)
-    entries = traceback.format_list([frame for frame in frames if os.path.dirname(frame.filename) != LIBRARY])
+    entries = traceback.format_list([frame for frame in frames if not frame.filename.startswith(LIBRARY)])
     cause = error.__cause__ if error.__suppress_context__ else error.__context__
     if cause is None or causes == 0:
         return entries

@@ -48,7 +48,7 @@ _REFUSED_BEFORE_05 = re.compile(
     r'no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),'
 )
 
-_WAS_DELETED = (
+WAS_DELETED = (
     "the queue was deleted while its topic stayed, so its finished jobs would run again; "
     'pass start="end" to skip all jobs in the topic, or if_deleted="rerun" to run them'
 )
@@ -58,7 +58,7 @@ def error_of(problem: Json) -> FanfoldError:
     if problem["code"] in ("invalid", "unavailable") and _REFUSED_BEFORE_05.search(problem["detail"]):
         return broker_too_old()
     if problem.get("was_deleted"):
-        return FanfoldError(problem["code"], _WAS_DELETED)
+        return FanfoldError(problem["code"], WAS_DELETED)
     uncertain = problem["code"] == "unavailable" and not problem.get("not_stored")
     return FanfoldError("uncertain" if uncertain else problem["code"], problem["detail"])
 

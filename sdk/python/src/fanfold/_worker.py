@@ -29,6 +29,7 @@ START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start
 STOP_WITHIN = 1.0  # how long a shutdown, or a job that runs alone, waits for handlers that were told to stop
 SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
 STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time after they were told to stop
+HANGS_AFTER = 5.0  # a worker process is replaced if one handler continues for this time after it was told to stop
 
 current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", default=None)  # is set in handlers
 
@@ -41,6 +42,11 @@ def _count(name: str, value: int, most: int) -> int:
 
 def _ignores_stop(lease: Lease) -> bool:
     return lease.given_up is not None and monotonic() - lease.stopped_at > STOP_WITHIN
+
+
+def _hangs(lease: Lease) -> bool:
+    patience = LATE_ACK_WITHIN if lease.may_ack_late else HANGS_AFTER
+    return lease.given_up is not None and monotonic() - lease.stopped_at > patience
 
 
 def _may_be_lost(lease: Lease) -> bool:
@@ -86,6 +92,7 @@ class Worker:
         self.failure: BaseException | None = None  # what subscribe raises
         self.in_main_thread = threading.current_thread() is threading.main_thread()
         self.marked_ended_at = -math.inf
+        self.retiring = False  # its process is being replaced, so it starts no more jobs
         self._transport = transport
         self._topic = topic
         self._concurrency = _count("concurrency", concurrency, 100_000)
@@ -125,6 +132,13 @@ class Worker:
 
     def is_busy(self) -> bool:
         return not all(_ignores_stop(lease) for call in self._running for lease in call.leases)
+
+    def hanging_jobs(self) -> list[str]:
+        return [lease.name for call in self._running for lease in call.leases if _hangs(lease)]
+
+    def has_live_jobs(self) -> bool:
+        """Whether a handler is running that does not hang."""
+        return not all(_hangs(lease) for call in self._running for lease in call.leases)
 
     def has_unconfirmed_results(self) -> bool:
         return any(lease.verdict for lease in self._leases.held)
@@ -183,7 +197,7 @@ class Worker:
         return all(call.stopped for call in self._running)
 
     def _fail_if_stuck(self) -> None:
-        if len(self._running) < self._concurrency or not self._all_stopped():
+        if self.retiring or len(self._running) < self._concurrency or not self._all_stopped():
             self._useful_at = monotonic()
             return
         may_succeed = any(lease.may_ack_late for call in self._running for lease in call.leases)
@@ -239,7 +253,7 @@ class Worker:
                 await self._wait_for_last_attempt()
 
     def _free_handlers(self) -> int:
-        return 0 if is_isolating() else self._concurrency - len(self._running) - self._waiting
+        return 0 if self.retiring or is_isolating() else self._concurrency - len(self._running) - self._waiting
 
     async def _wait_for_last_attempt(self) -> None:
         self._last_attempt_given_back = False

@@ -1,4 +1,4 @@
-"""A real broker for a test, and jobs for a test without one."""
+"""A real broker for a test, and jobs and recorded tasks for a test without one."""
 
 import os
 import re
@@ -6,19 +6,21 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from ._background import submit
 from ._client import Fanfold
 from ._clock import monotonic
 from ._job import Job
 from ._leases import Event, Lease
+from ._tasks import TaskCall, Tasks, running_job
 from ._wire import MAX_BATCH, Json, T, bytes_of, queue_path
 
-__all__ = ["Broker", "DeadLetter", "make_job"]
+__all__ = ["Broker", "DeadLetter", "as_current_job", "make_job", "record_tasks"]
 
 _WAIT = 30
 _READY = re.compile(r"(http:\S+)/metrics")
@@ -39,6 +41,27 @@ def make_job(data: T, *, deliveries: int | None = None, attempt: int | None = No
     counts = {"deliveries": deliveries or attempt or 1, "attempt": attempt or deliveries or 1}
     lease = Lease({"job": "test:0:0", "key": key, **counts}, 0, outcomes=False, shutdown=Event())
     return Job(lease, lambda _: data)
+
+
+@contextmanager
+def as_current_job(job: Job[T]) -> Iterator[Job[T]]:
+    """Makes current_job return this job, for a task that a test calls directly."""
+    token = running_job.set(job)
+    try:
+        yield job
+    finally:
+        running_job.reset(token)
+
+
+@contextmanager
+def record_tasks(tasks: Tasks) -> Iterator[list[TaskCall[Any]]]:
+    """Collects what any thread enqueues, instead of sending it to a broker or the outbox. The tasks do not run."""
+    outer = tasks._recorded
+    tasks._recorded = []
+    try:
+        yield tasks._recorded
+    finally:
+        tasks._recorded = outer
 
 
 def _poll(what: str, look: Callable[[], T], good: Callable[[T], object]) -> T:

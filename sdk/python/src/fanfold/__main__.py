@@ -1,0 +1,36 @@
+"""The command `python -m fanfold worker`."""
+
+import argparse
+import importlib
+import sys
+from collections.abc import Callable
+from functools import partial
+
+from ._command import add_worker_arguments, run_worker
+from ._tasks import Tasks
+
+
+def _load(options: argparse.Namespace) -> Callable[[], None]:
+    module, _, name = options.application.partition(":")
+    tasks = getattr(importlib.import_module(module), name, None)
+    if not isinstance(tasks, Tasks):
+        sys.exit(f"{options.application} is not a Tasks object; write MODULE:NAME, such as shop.jobs:tasks")
+    try:
+        tasks._handlers(options.queues)
+    except ValueError as error:
+        sys.exit(f"{options.application}: {error}")
+    return partial(tasks.work, options.queues, concurrency=options.concurrency, grace=options.grace)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m fanfold")
+    commands = parser.add_subparsers(dest="command", required=True)
+    worker = commands.add_parser("worker", help="run tasks in supervised processes")
+    worker.add_argument("application", metavar="MODULE:NAME", help="the Tasks object, such as shop.jobs:tasks")
+    add_worker_arguments(worker)
+    options = parser.parse_args()
+    return run_worker(options, partial(_load, options))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

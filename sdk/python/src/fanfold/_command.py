@@ -1,0 +1,87 @@
+"""What `python -m fanfold worker` and Django's `fanfold_worker` command share."""
+
+import argparse
+import logging
+import math
+import os
+import re
+import sys
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from ._log import log
+from ._supervisor import PARENT_SOCKET, Supervisor
+
+BYTES = {"MiB": 1 << 20, "GiB": 1 << 30, "MB": 10**6, "GB": 10**9}
+SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
+
+
+def _quantity(units: Mapping[str, int], least: int, expected: str, text: str) -> float:
+    match = re.fullmatch(r"([0-9]+(?:\.[0-9]+)?)([A-Za-z]*)", text)
+    if match and match[2] in units and (value := float(match[1]) * units[match[2]]) >= least:
+        return value
+    raise argparse.ArgumentTypeError(f"expected {expected}, got {text!r}")
+
+
+def _count(most: int, text: str) -> int:
+    if text.isdecimal() and 1 <= int(text) <= most:
+        return int(text)
+    raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {most}, got {text!r}")
+
+
+def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--queue", action="append", dest="queues", metavar="NAME", help="work only on this queue; can be repeated")
+    add("--processes", type=partial(_count, 1000), default=1, metavar="N", help="worker processes (default: 1)")
+    add(
+        "--concurrency",
+        type=partial(_count, 100_000),
+        default=1,
+        metavar="N",
+        help="jobs that each process runs at a time, for each queue (default: 1)",
+    )
+    add(
+        "--max-memory",
+        type=partial(_quantity, BYTES, 1, "a size such as 512MiB or 1GiB"),
+        default=math.inf,
+        metavar="SIZE",
+        help="replace a process whose resident memory has exceeded this size, such as 1GiB (default: no limit)",
+    )
+    add(
+        "--grace",
+        type=partial(_quantity, SECONDS, 0, "a duration such as 30s or 5m"),
+        metavar="TIME",
+        help="how long running jobs may continue after SIGTERM or SIGINT (default: no limit)",
+    )
+    add(
+        "--freeze-timeout",
+        type=partial(_quantity, SECONDS, 1, "a duration of at least 1s, such as 10m"),
+        default=600,
+        metavar="TIME",
+        help="kill a process that is unresponsive for this long, as when a call holds the GIL (default: 10m)",
+    )
+
+
+def _log_unless_configured() -> None:
+    if not log.hasHandlers():
+        logging.basicConfig(format="%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s")
+        log.setLevel(log.level or logging.INFO)
+
+
+def run_worker(options: argparse.Namespace, load: Callable[[], Callable[[], None]]) -> int:
+    """Runs the parent or a child, and returns its exit status.
+
+    Only a child calls `load`, which imports and checks the application, and returns the function that works.
+    """
+    if os.name != "posix":
+        sys.exit("worker processes need Linux, macOS or another Unix system")
+    descriptor = os.environ.pop(PARENT_SOCKET, None)
+    if descriptor is None:
+        _log_unless_configured()
+        return Supervisor(options.processes, options.grace, options.freeze_timeout).run()
+    from ._child import WorkerProcess  # it imports modules that only Unix has
+
+    process = WorkerProcess(int(descriptor), options.max_memory)
+    work = load()
+    _log_unless_configured()
+    return process.run(work)

@@ -1,0 +1,183 @@
+"""Creates the queues of tasks when they are first used, and subscribes to them."""
+
+import asyncio
+import json
+import math
+from collections.abc import Iterable, Mapping
+
+from . import _background
+from ._background import spawn, submit
+from ._client import WAKE_EVERY, Handler, _Client
+from ._clock import monotonic
+from ._declare import body_of
+from ._log import log
+from ._options import QueueOptions, SubscribeOptions
+from ._signals import on_signals, signalled
+from ._transport import Transport, backoff
+from ._wire import WAS_DELETED, FanfoldError, Json, queue_path
+
+RETRIES: QueueOptions = {"max_deliveries": 17, "backoff": 10, "max_backoff": 3600}  # about eight hours
+SHORT_RETRIES = 600  # seconds; a rolling deploy can take this long
+KEEP_DELETED = {"if_deleted": "refuse"}
+
+
+def _creation_body(settings: QueueOptions) -> Json:
+    if "start" in settings or "if_deleted" in settings:
+        raise TypeError("Tasks never recreates a deleted queue, so start and if_deleted are only for declare")
+    return body_of(settings if "retry_for" in settings else RETRIES | settings) | KEEP_DELETED
+
+
+async def _create_if_missing(transport: Transport, queue: str, body: Json) -> None:
+    path = queue_path(queue, None)
+    found = await transport.call("PUT", f"{path}&dry_run=true", json.dumps(KEEP_DELETED))
+    if found["existed"]:
+        return
+    made = await transport.call("PUT", path, json.dumps(body), repeatable=False)
+    if not made["existed"]:
+        for note in made["notes"]:
+            log.warning('queue "%s": %s', queue, note)
+    elif made["changes"]:
+        # Someone else created the queue between the two requests. A PUT cannot be conditional, so it is undone.
+        theirs = {change["what"]: change["before"] for change in made["changes"]}
+        await transport.call("PUT", path, json.dumps({"configs": theirs, **KEEP_DELETED}))
+
+
+async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError | None:
+    """Returns the error instead of raising it, because every caller may have stopped waiting."""
+    deadline = monotonic() + transport.config.timeout
+    failures = 0
+    while True:
+        try:
+            await _create_if_missing(transport, queue, body)
+            return None
+        except FanfoldError as error:
+            if error.code == "denied":  # the producer or worker role; a publish or take reports a missing queue
+                return None
+            if error.message == WAS_DELETED:
+                return FanfoldError(
+                    error.code,
+                    f'queue "{queue}" was deleted while its topic stayed, so its finished jobs would run again; '
+                    f"create it with: fanfold queue create {queue} --from end (or --from beginning)",
+                )
+            if not error.temporary or monotonic() >= deadline:
+                code = "unavailable" if error.code == "uncertain" else error.code  # no job has been sent
+                return FanfoldError(code, f'prepare queue "{queue}": {error}', error)
+        await backoff(failures)
+        failures += 1
+
+
+def retry_seconds(configs: Mapping[str, str]) -> float:
+    """Returns the sum of the pauses between a job's attempts, without jitter. The broker omits default values."""
+    attempts = int(configs.get("share.delivery.count.limit", 5))
+    if attempts < 0:
+        return math.inf
+    first = int(configs.get("fanfold.retry.backoff.ms", 0))
+    longest = int(configs.get("fanfold.retry.backoff.max.ms", 3_600_000))
+    policy = configs.get("fanfold.retry.backoff.policy", "exponential")
+    total = 0
+    pause = min(first, longest)
+    for _ in range(attempts - 1):
+        total += pause
+        growth = {"fixed": 0, "linear": first}.get(policy, pause)
+        pause = min(pause + growth, longest)
+    return total / 1000
+
+
+async def _warn_of_short_retries(transport: Transport, queue: str) -> None:
+    try:
+        described = await transport.call("GET", queue_path(queue, None))
+    except FanfoldError as error:
+        log.info('cannot check for how long queue "%s" retries a failed job: %s', queue, error)
+        return
+    lasts = retry_seconds({config["name"]: config["value"] for config in described["configs"]})
+    if lasts < SHORT_RETRIES:
+        log.warning(
+            'queue "%s" retries a failed job for only %d seconds, so a deploy or a short outage can turn jobs into '
+            "dead letters; run: fanfold queue create %s --max-deliveries 17 --backoff 10s --max-backoff 1h",
+            queue,
+            lasts,
+            queue,
+        )
+
+
+class TaskQueues:
+    """The queues of one Tasks object or Django backend."""
+
+    def __init__(self, client: _Client, settings: Mapping[str, QueueOptions], common: QueueOptions) -> None:
+        """A new queue gets the `common` settings, and its entry of `settings`."""
+        self._client = client
+        self._common = _creation_body(common)
+        self._bodies = {queue: _creation_body(common | own) for queue, own in settings.items()}
+        self._ensured: set[str] = set()
+        # Concurrent callers share one creation. The key includes the transport, which is new after a fork.
+        self._creations: dict[tuple[Transport, str], asyncio.Task[FanfoldError | None]] = {}
+
+    def ensure(self, queues: Iterable[str]) -> None:
+        """Creates the missing queues. Only the first call for a queue makes requests."""
+        for queue in queues:
+            if queue not in self._ensured:
+                _background.call(self._ensure(queue), self._client._config.timeout)
+
+    async def ensure_async(self, queues: Iterable[str]) -> None:
+        for queue in queues:
+            if queue not in self._ensured:
+                await _background.call_async(self._ensure(queue), self._client._config.timeout)
+
+    async def _ensure(self, queue: str) -> None:
+        transport = self._client._session.transport
+        creation = self._creations.get((transport, queue))
+        if creation is None or creation.done():
+            creation = spawn(_create(transport, queue, self._bodies.get(queue, self._common)))
+            self._creations[transport, queue] = creation
+        await asyncio.wait([creation], timeout=transport.config.timeout + _background.OVERTIME / 2)
+        if not creation.done():
+            raise FanfoldError("unavailable", f'prepare queue "{queue}": no response in {transport.config.timeout} s')
+        if error := creation.result():
+            raise error
+        self._ensured.add(queue)
+
+    async def work(self, handlers: Mapping[str, Handler], options: SubscribeOptions) -> None:
+        """Subscribes to each queue. If one subscription fails, the others shut down."""
+        with on_signals(wanted=options.get("stop") is None):
+            subscriptions = [spawn(self._subscribe(queue, handler, options)) for queue, handler in handlers.items()]
+            try:
+                for subscription in asyncio.as_completed(subscriptions):
+                    if error := await subscription:
+                        raise error
+            finally:
+                for running in subscriptions:
+                    running.cancel()
+                await asyncio.gather(*subscriptions, return_exceptions=True)
+
+    async def _subscribe(self, queue: str, handler: Handler, options: SubscribeOptions) -> BaseException | None:
+        """Returns the error, because a SystemExit in an asyncio task would cut off the other queues' jobs."""
+        try:
+            if await self._wait_for_queue(queue, options):
+                warning = submit(_warn_of_short_retries(self._client._session.transport, queue))
+                try:
+                    await self._client._work_async(queue, handler, None, options)
+                finally:
+                    warning.cancel()
+        except (Exception, SystemExit) as error:
+            return error
+        return None
+
+    async def _wait_for_queue(self, queue: str, options: SubscribeOptions) -> bool:
+        """Waits through an outage. Returns False if the worker is stopped first."""
+        stop = options.get("stop")
+        must_stop = signalled if stop is None else stop.is_set
+        attempt = spawn(self.ensure_async([queue]))
+        try:
+            while not must_stop():
+                await asyncio.wait([attempt], timeout=WAKE_EVERY)
+                if not attempt.done():
+                    continue
+                error = attempt.exception()
+                if error is None:
+                    return True
+                if not (isinstance(error, FanfoldError) and error.temporary):
+                    raise error
+                attempt = spawn(self.ensure_async([queue]))
+            return False
+        finally:
+            attempt.cancel()

@@ -1,0 +1,370 @@
+"""Named tasks. A task's job has the task's name in a header, and one JSON object of arguments as its value."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from contextvars import ContextVar
+from copy import copy
+from dataclasses import dataclass
+from functools import cache, partial, update_wrapper
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+
+from . import _background
+from ._arguments import Arguments, Mismatch
+from ._client import AsyncFanfold, Fanfold, Handler
+from ._job import Job
+from ._message import Message
+from ._middleware import is_async
+from ._options import (
+    JobOptions,
+    Middleware,
+    PublishOptions,
+    QueueOptions,
+    ScheduleOptions,
+    ScheduleTiming,
+    SubscribeOptions,
+    WorkOptions,
+    check_options,
+)
+from ._outbox import DEFAULT_TABLE, TOPIC, publish_tx, publish_tx_async
+from ._publisher import BatchError, Pending, Published
+from ._schedules import Schedule, encode_schedule
+from ._signals import on_signals
+from ._task_queues import TaskQueues
+from ._wire import FanfoldError, Json
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+P = ParamSpec("P")
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+
+TASK_HEADER = "fanfold.task"
+TASK_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}")
+
+running_job: ContextVar[Job[Any]] = ContextVar("fanfold_job")
+
+
+class UnknownTask(FanfoldError):
+    """The worker has no task with the job's name. The job is retried, because a newer worker may have it."""
+
+    def __init__(self, task: str) -> None:
+        text = f"this worker has no task {json.dumps(task[:200])}; deploy a worker that defines it"
+        super().__init__("unknown_task", text)
+        self.args = (task,)  # for pickle
+
+
+class InvalidArguments(FanfoldError):
+    """The arguments do not fit the task's parameters. An enqueue raises it, and a worker fails the attempt with it."""
+
+    def __init__(self, task: str, problem: str) -> None:
+        super().__init__("invalid_arguments", f'invalid arguments for task "{task}": {problem}')
+        self.args = (task, problem)
+
+
+class NotATask(FanfoldError):
+    """A task worker has received a job that names no task."""
+
+    def __init__(self) -> None:
+        text = f"the job has no {TASK_HEADER} header; enqueue it as a task, or publish it to another queue"
+        super().__init__("not_a_task", text)
+        self.args = ()
+
+
+def current_job() -> Job[Any]:
+    """Returns the job of the running task, for its `attempt`, `stopped` and other fields."""
+    try:
+        return running_job.get()
+    except LookupError:
+        raise RuntimeError("no worker is running this code; in a test, use fanfold.testing.as_current_job") from None
+
+
+def task_name_of(job: Job[Any]) -> str:
+    name = job.headers.get(TASK_HEADER)
+    if not name:
+        raise NotATask()
+    return name
+
+
+@dataclass(frozen=True)
+class TaskCall(Generic[R_co]):
+    """A task with checked arguments, for a batch or a schedule."""
+
+    task: str
+    queue: str
+    arguments: Json
+    """As JSON values."""
+    options: JobOptions
+
+    def _publish_options(self) -> PublishOptions:
+        headers = {**(self.options.get("headers") or {}), TASK_HEADER: self.task}
+        return {**self.options, "headers": headers, "encode": "json"}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Enqueued(Generic[R_co]):
+    """The job of an enqueued task. The type parameter is the function's return type."""
+
+    task: str
+    queue: str
+    name: str | None
+    """Such as emails:0:17. It is None for the outbox, because the job gets its name when the relay publishes it."""
+    id: str | None
+    """The id that was given, or that the outbox has generated."""
+    duplicate: bool | None
+    """See Published.duplicate. It is None for the outbox."""
+
+
+def _stored(call: TaskCall[R], job: Published) -> Enqueued[R]:
+    return Enqueued(task=call.task, queue=call.queue, name=job.name, id=call.options.get("id"), duplicate=job.duplicate)
+
+
+def _in_outbox(call: TaskCall[R], job_id: str) -> Enqueued[R]:
+    return Enqueued(task=call.task, queue=call.queue, name=None, id=job_id, duplicate=None)
+
+
+def _arguments_of(name: str, function: Callable[..., object]) -> Arguments:
+    try:
+        return Arguments(function)
+    except TypeError as error:
+        raise TypeError(f'task "{name}": {error}') from None
+    except NameError as error:
+        raise NameError(f'task "{name}": {error}; its module must import the parameter types at run time') from None
+
+
+class Task(Generic[P, R]):
+    """A function that can be enqueued. Calling it runs the function directly, without a broker."""
+
+    def __init__(self, tasks: Tasks, function: Callable[P, R], name: str, queue: str, remote: bool) -> None:
+        update_wrapper(self, function)
+        self.name = name
+        self.queue = queue
+        self._tasks = tasks
+        self._function = function
+        self._remote = remote
+        self._options: JobOptions = {}
+        self._arguments = cache(partial(_arguments_of, name, function))
+        with suppress(NameError):  # the module may define a type further down, so the first use tries again
+            self._arguments()
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        if self._remote:
+            raise TypeError(f'task "{self.name}" is implemented by another program, so it can only be enqueued')
+        return self._function(*args, **kwargs)
+
+    def __repr__(self) -> str:
+        return f"<Task {self.name}, queue {self.queue}>"
+
+    def using(self, **options: Unpack[JobOptions]) -> Task[P, R]:
+        """Returns a copy of the task whose jobs have these options."""
+        check_options(options, JobOptions)
+        changed = copy(self)
+        changed._options = self._options | options
+        return changed
+
+    def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskCall[R]:
+        """Checks and encodes the arguments, for Tasks.enqueue_batch or Tasks.declare_schedule."""
+        try:
+            return TaskCall(self.name, self.queue, self._arguments().encode(args, kwargs), self._options.copy())
+        except Mismatch as error:
+            raise InvalidArguments(self.name, str(error)) from None
+
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Enqueued[R]:
+        """Stores a job that runs the task. It raises InvalidArguments, or the errors of Fanfold.publish."""
+        return self._tasks._enqueue([self.prepare(*args, **kwargs)], batch=False)[0]
+
+    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Enqueued[R]:
+        """Like enqueue, without blocking the event loop."""
+        return (await self._tasks._enqueue_async([self.prepare(*args, **kwargs)], batch=False))[0]
+
+    def enqueue_tx(self, tx: Any, /, *args: P.args, **kwargs: P.kwargs) -> Enqueued[R]:
+        """Writes the job into the outbox, in the caller's transaction. See publish_tx."""
+        if self._tasks._recorded is not None:
+            return self.enqueue(*args, **kwargs)
+        call = self.prepare(*args, **kwargs)
+        table = self._tasks._outbox_table
+        return _in_outbox(call, publish_tx(tx, call.queue, call.arguments, table=table, **call._publish_options()))
+
+    async def enqueue_tx_async(self, tx: Any, /, *args: P.args, **kwargs: P.kwargs) -> Enqueued[R]:
+        """Like enqueue_tx, for the connections of publish_tx_async."""
+        if self._tasks._recorded is not None:
+            return self.enqueue(*args, **kwargs)
+        call = self.prepare(*args, **kwargs)
+        table = self._tasks._outbox_table
+        job_id = await publish_tx_async(tx, call.queue, call.arguments, table=table, **call._publish_options())
+        return _in_outbox(call, job_id)
+
+
+class Tasks:
+    """The tasks of an application. Defining them makes no request."""
+
+    def __init__(
+        self,
+        client: Fanfold | AsyncFanfold,
+        *,
+        queues: Mapping[str, QueueOptions] | None = None,
+        middleware: Sequence[Middleware] = (),
+        outbox_table: str = DEFAULT_TABLE,
+    ) -> None:
+        """Both kinds of client support both the plain and the async methods.
+
+        Args:
+            queues: Settings by queue name. They apply only when a missing queue is created.
+            middleware: Plain functions `f(job, call_next)` around every task, including async tasks.
+            outbox_table: The table for enqueue_tx.
+        """
+        if not all(callable(layer) and not is_async(layer) for layer in middleware):
+            raise TypeError("the middleware of tasks must be plain functions, even for async tasks")
+        self._client = client
+        self._queues = TaskQueues(client, queues or {}, {})
+        self._configured = set(queues or ())
+        self._middleware = middleware
+        self._outbox_table = outbox_table
+        self._tasks: dict[str, Task[..., Any]] = {}
+        self._recorded: list[TaskCall[Any]] | None = None  # see testing.record_tasks
+
+    def task(self, *, queue: str, name: str | None = None) -> Callable[[Callable[P, R]], Task[P, R]]:
+        """Makes a plain or async function a task. The default name is the function's, without its module."""
+        return lambda function: self._define(function, name, queue, remote=False)
+
+    def remote(self, *, queue: str, name: str | None = None) -> Callable[[Callable[P, R]], Task[P, R]]:
+        """Declares a task that another program runs. Only the function's signature is used."""
+        return lambda function: self._define(function, name, queue, remote=True)
+
+    def enqueue_batch(self, calls: Iterable[TaskCall[R]]) -> list[Enqueued[R]]:
+        """Stores the jobs of any tasks. Each can fail alone, and a BatchError then says which ones did."""
+        return self._enqueue(list(calls), batch=True)
+
+    async def enqueue_batch_async(self, calls: Iterable[TaskCall[R]]) -> list[Enqueued[R]]:
+        """Like enqueue_batch, without blocking the event loop."""
+        return await self._enqueue_async(list(calls), batch=True)
+
+    def declare_schedule(self, name: str, call: TaskCall[object], **timing: Unpack[ScheduleTiming]) -> Schedule:
+        """Creates or updates a schedule that enqueues the call at each tick. It is safe to call at each start."""
+        body = self._schedule_body(call, timing)
+        self._queues.ensure([call.queue])
+        return _background.call(self._client._session.schedule("PUT", name, body=body), self._client._config.timeout)
+
+    async def declare_schedule_async(
+        self, name: str, call: TaskCall[object], **timing: Unpack[ScheduleTiming]
+    ) -> Schedule:
+        """Like declare_schedule, without blocking the event loop."""
+        return await asyncio.to_thread(self.declare_schedule, name, call, **timing)
+
+    def work(self, queues: Sequence[str] | None = None, **options: Unpack[WorkOptions]) -> None:
+        """Runs tasks in this process until a shutdown, as subscribe does. `concurrency` applies to each queue.
+
+        By default it works on all queues that have a task.
+        """
+        with on_signals(wanted=options.get("stop") is None):  # before asyncio.run installs its own SIGINT handler
+            asyncio.run(self.work_async(queues, **options))
+
+    async def work_async(self, queues: Sequence[str] | None = None, **options: Unpack[WorkOptions]) -> None:
+        """Like work. Async tasks run on the caller's event loop."""
+        check_options(options, WorkOptions)
+        subscription: SubscribeOptions = {**options, "group": None, "decode": "bytes", "middleware": self._middleware}
+        await self._queues.work(self._handlers(queues), subscription)
+
+    def _define(self, function: Callable[P, R], name: str | None, queue: str, remote: bool) -> Task[P, R]:
+        name = function.__name__ if name is None else name
+        if not TASK_NAME.fullmatch(name):
+            raise ValueError(f"the task name {name!r} is not valid; pass a name that matches {TASK_NAME.pattern}")
+        if not TOPIC.fullmatch(queue):
+            raise ValueError(f'task "{name}": {queue!r} is not a valid queue name')
+        if name in self._tasks:
+            raise ValueError(f'task "{name}" is already defined in {self._tasks[name].__module__}; pass another name')
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f'task "{name}" contains a yield, so calling it would not run it')
+        task = Task(self, function, name, queue, remote)
+        self._tasks[name] = task
+        return task
+
+    def _encode(self, calls: list[TaskCall[R]]) -> list[Pending]:
+        for call in calls:
+            _check_prepared(call)
+        return self._client._encode(Message(call.arguments, **call._publish_options()) for call in calls)
+
+    def _enqueue(self, calls: list[TaskCall[R]], batch: bool) -> list[Enqueued[R]]:
+        messages = self._encode(calls)
+        if self._recorded is not None:
+            first = len(self._recorded)
+            self._recorded.extend(calls)
+            return [_stored(call, Published(f"{call.queue}:0:{n}", False)) for n, call in enumerate(calls, first)]
+        self._queues.ensure(call.queue for call in calls)
+        return _background.call(self._publish(calls, messages, batch), self._client._config.timeout)
+
+    async def _enqueue_async(self, calls: list[TaskCall[R]], batch: bool) -> list[Enqueued[R]]:
+        if self._recorded is not None:
+            return self._enqueue(calls, batch)
+        messages = self._encode(calls)
+        await self._queues.ensure_async(call.queue for call in calls)
+        return await _background.call_async(self._publish(calls, messages, batch), self._client._config.timeout)
+
+    async def _publish(self, calls: list[TaskCall[R]], messages: list[Pending], batch: bool) -> list[Enqueued[R]]:
+        session = self._client._session
+        if not batch:
+            return [_stored(calls[0], await session.publish(calls[0].queue, messages[0]))]
+        by_queue: dict[str, list[Pending]] = {}
+        for call, message in zip(calls, messages, strict=True):
+            by_queue.setdefault(call.queue, []).append(message)
+        responses = await asyncio.gather(*(session.store(queue, pending) for queue, pending in by_queue.items()))
+        remaining = {queue: iter(response) for queue, response in zip(by_queue, responses, strict=True)}
+        results = [next(remaining[call.queue]) for call in calls]
+        stored = [_stored(call, job) for call, job in zip(calls, results, strict=True) if isinstance(job, Published)]
+        if len(stored) < len(results):
+            raise BatchError(results)
+        return stored
+
+    def _schedule_body(self, call: TaskCall[object], timing: ScheduleTiming) -> str:
+        _check_prepared(call)
+        check_options(timing, ScheduleTiming)
+        if self._recorded is not None:
+            raise RuntimeError("record_tasks cannot record a schedule; test it with fanfold.testing.Broker")
+        if unsupported := call.options.keys() - {"key", "headers"}:
+            raise TypeError(f'a scheduled task cannot have the option "{min(unsupported)}"')
+        job = call._publish_options()
+        options: ScheduleOptions = {**timing, "key": job.get("key"), "headers": job["headers"], "encode": "json"}
+        return encode_schedule(call.queue, call.arguments, options, None)
+
+    def _handlers(self, queues: Sequence[str] | None) -> dict[str, Handler]:
+        """Checks the definitions, and returns a handler for each queue to work on."""
+        local = [task for task in self._tasks.values() if not task._remote]
+        if not local:
+            raise ValueError("there are no tasks to run; import the modules that define them")
+        for task in local:
+            task._arguments()
+        if unused := self._configured - {task.queue for task in self._tasks.values()}:
+            raise ValueError(f'there are settings for queue "{min(unused)}", but no task uses it')
+        known = {task.queue for task in local}
+        if unknown := set(queues or ()) - known:
+            raise ValueError(f'no task uses queue "{min(unknown)}"; choose from {sorted(known)}')
+        # The plain handler runs async tasks too, but occupies a thread for each job.
+        needs_threads = self._middleware or not all(is_async(task._function) for task in local)
+        return dict.fromkeys(queues or sorted(known), self._run if needs_threads else self._run_async)
+
+    def _run(self, job: Job[bytes]) -> Any:
+        name = task_name_of(job)
+        task = self._tasks.get(name)
+        if task is None or task._remote:
+            raise UnknownTask(name)
+        try:
+            arguments = task._arguments().decode(job.value)
+        except Mismatch as error:
+            raise InvalidArguments(name, str(error)) from None
+        running_job.set(job)  # each job has its own context, so there is nothing to reset
+        return task._function(**arguments)
+
+    async def _run_async(self, job: Job[bytes]) -> object:
+        result = self._run(job)
+        return await result if inspect.isawaitable(result) else result  # a plain task may have been defined later
+
+
+def _check_prepared(call: object) -> None:
+    if not isinstance(call, TaskCall):
+        raise TypeError(f"expected the result of a task's prepare(...), got {type(call).__name__}")

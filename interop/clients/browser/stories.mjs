@@ -54,6 +54,30 @@ await story("the one failed job is found, read and redriven", admin, async (page
   assert.ok(messages.some((/** @type {{ key: string }} */ job) => job.key === `order-${middle}`), "a worker gets the job again");
 });
 
+await story("on a phone, the jobs of an outage are told from a second fault, and retried", { ...admin, viewport: { width: 375, height: 740 } }, async (page) => {
+  const isClipped = () => page.locator(".table").evaluateAll((all) => all.some((table) => table.scrollWidth > table.clientWidth));
+  await api("PUT", "/queues/payouts", '{"partitions":1,"backoff":"1h"}');
+  for (let i = 0; i < 12; i++) {
+    await api("POST", "/topics/payouts/messages", `payout ${i}`);
+    const { messages } = await api("POST", "/queues/payouts/take?wait=10s");
+    const error = i === 0 ? { type: "KeyError", message: "'currency'" } : { type: "TimeoutError", message: `account ${i} did not respond` };
+    await api("POST", "/queues/payouts/nack", JSON.stringify({ receipts: [messages[0].receipt], error }));
+  }
+  await open(page, "/queue?topic=payouts");
+  await link(page, "12 retrying").click();
+  await link(page, "KeyError: 'currency'").waitFor();
+  await accessible(page);
+  assert.equal(await isClipped(), false);
+  await link(page, "TimeoutError: account * did not respond").click();
+  await button(page, "Retry all that match now…").click();
+  await button(dialog(page), "Run 11 retrying jobs").click();
+  await sees(page, "11 jobs retried");
+  await open(page, "/job?name=payouts:0:0");
+  await sees(page.locator("#job-attempts"), "KeyError");
+  assert.equal(await isClipped(), false);
+  await api("DELETE", "/queues/payouts?topics=true");
+});
+
 await story("a search reaches the last of the waiting jobs", admin, async (page) => {
   await api("POST", "/topics/emails/messages", '{"to":"the last one"}');
   await open(page, "/jobs?topic=emails&state=ready&q=%22last+one%22");

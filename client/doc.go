@@ -8,6 +8,8 @@
 //		return send(ctx, m.Value)
 //	}, client.Options{Concurrency: 8})
 //
+// For named jobs with typed arguments, see [Task] and [Tasks].
+//
 // A message is delivered at least once. It is done when its handler has returned nil and the
 // broker has stored that. If a worker or a broker fails before, the message comes again, and
 // [Idempotent] has its handler run only once.

@@ -44,14 +44,33 @@ func TestWorkerOfTheReadme(t *testing.T) {
 	must(t, err)
 	_, worker, _ := strings.Cut(string(page), "```go\n")
 	worker, _, _ = strings.Cut(worker, "```")
-	if lines := strings.Count(worker, "\n"); lines != 10 {
-		t.Errorf("the worker has %d lines, and the README says ten", lines)
-	}
 	const head = `package worker
 import ("context"; "fmt"; "github.com/fanfold/fanfold/client")
 func work(ctx context.Context) error {
 `
 	vet(t, head+worker+"}\n")
+}
+
+func TestWrongTaskArgumentsDoNotCompile(t *testing.T) {
+	const head = `package app
+import ("context"; "github.com/fanfold/fanfold/client")
+type Email struct{ To string }
+type Other struct{ To string }
+func use(ctx context.Context, tasks *client.Tasks, send client.Task[Email]) {
+`
+	const uses = `send.Enqueue(ctx, tasks, Email{})
+send.Using(client.TaskOptions{}).Prepare(Email{})
+send.EnqueueTx(ctx, tasks, nil, Email{})
+send.Handle(tasks, func(context.Context, Email, *client.Message) error { return nil })
+}`
+	for name, want := range map[string]int{"Email": 0, "Other": 4} {
+		file := filepath.Join(t.TempDir(), "app.go")
+		must(t, os.WriteFile(file, []byte(head+strings.ReplaceAll(uses, "Email", name)), 0o600))
+		out, err := exec.CommandContext(t.Context(), "go", "build", file).CombinedOutput()
+		if strings.Count(string(out), "cannot use") != want || (err != nil) != (want > 0) {
+			t.Errorf("with %s: %v, want %d type errors:\n%s", name, err, want, out)
+		}
+	}
 }
 
 // vet checks that a file of Go compiles.

@@ -109,6 +109,29 @@ func (o *QueueOptions) configs(fields []typedField) map[string]string {
 	return configs
 }
 
+// spec validates the options, and returns them as a request. fields lets an error name the option that caused it.
+func (o *QueueOptions) spec(queue string) (spec queuewire.Spec, fields []typedField, err error) {
+	if o.Partitions < 0 || o.Partitions >= 1<<31-1 || o.Replicas < 0 || o.Replicas >= 1<<15 {
+		return spec, nil, fmt.Errorf("there cannot be %d partitions with %d replicas", o.Partitions, o.Replicas)
+	}
+	fields, err = o.typedFields()
+	push, wrongPush := o.push()
+	if err := cmp.Or(err, wrongPush); err != nil {
+		return spec, nil, err
+	}
+	spec = queuewire.Spec{
+		Queue: queuewire.Queue{Topic: queue, Group: cmp.Or(o.Group, queue)}, Partitions: int32(o.Partitions), Replicas: int32(o.Replicas),
+		Configs: o.configs(fields), NoDeadLetters: o.NoDeadLetters, KeepDeleted: true,
+		DeadLetterQueue: o.DeadLetterQueue, Push: push,
+	}
+	if o.RetryFor != 0 {
+		if spec.RetryForMillis, err = setting.RetryForMillis(o.RetryFor, spec.Configs); err != nil {
+			return spec, nil, fmt.Errorf("QueueOptions.RetryFor: %w", err)
+		}
+	}
+	return spec, fields, nil
+}
+
 // CreateQueue makes a queue as `fanfold queue create` does: a topic, a share group that begins with
 // its oldest message, and a topic for dead letters. It keeps what exists, and changes only what the
 // options name, so a program can call it at each start. It logs where the queue differs from the
@@ -117,23 +140,9 @@ func (o *QueueOptions) configs(fields []typedField) map[string]string {
 // If the queue was deleted and its topic kept, it returns an error, because all finished messages
 // would run again. Say where it begins then, with [QueueOptions].Start.
 func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOptions) error {
-	if options.Partitions < 0 || options.Partitions >= 1<<31-1 || options.Replicas < 0 || options.Replicas >= 1<<15 {
-		return fmt.Errorf("create queue %s: there cannot be %d partitions with %d replicas", queue, options.Partitions, options.Replicas)
-	}
-	fields, err := options.typedFields()
-	push, wrongPush := options.push()
-	if err := cmp.Or(err, wrongPush); err != nil {
+	spec, fields, err := options.spec(queue)
+	if err != nil {
 		return fmt.Errorf("create queue %s: %w", queue, err)
-	}
-	spec := queuewire.Spec{
-		Queue: queuewire.Queue{Topic: queue, Group: cmp.Or(options.Group, queue)}, Partitions: int32(options.Partitions), Replicas: int32(options.Replicas),
-		Configs: options.configs(fields), NoDeadLetters: options.NoDeadLetters, KeepDeleted: true,
-		DeadLetterQueue: options.DeadLetterQueue, Push: push,
-	}
-	if options.RetryFor != 0 {
-		if spec.RetryForMillis, err = setting.RetryForMillis(options.RetryFor, spec.Configs); err != nil {
-			return fmt.Errorf("create queue %s: QueueOptions.RetryFor: %w", queue, err)
-		}
 	}
 	_, err = c.makeQueue(ctx, c.groups, spec)
 	if queuewire.CauseOf(err) == queuewire.WasDeleted {

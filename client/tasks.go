@@ -1,0 +1,237 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+const headerTask = "fanfold.task"
+
+var taskName = regexp.MustCompile(`^\w[\w.-]{0,199}$`)
+
+// Task names a kind of job, and the type of its arguments. Args is usually a struct, and must encode as a JSON object.
+// A Task has no handler of its own, so producers and workers can share it in a small package:
+//
+//	var SendEmail = client.Task[Email]{Name: "send_email", Queue: "emails"}
+//
+// Its jobs are ordinary messages with the fanfold.task header, which the TypeScript and Python libraries run too.
+type Task[Args any] struct {
+	// Name has up to 200 letters, digits, underscores, dots and hyphens. Waiting jobs refer to it, so keep it stable.
+	Name string
+	// Queue is where the task's jobs wait. Any number of tasks can share a queue.
+	Queue string
+
+	options TaskOptions
+}
+
+// TaskOptions apply to a single job. They mean the same as the fields of [Message].
+type TaskOptions struct {
+	Key, ID    string
+	Delay, TTL time.Duration
+	Priority   uint8
+	Headers    []Header
+}
+
+// TaskCall is a task with encoded arguments, as [Task.Prepare] returns it.
+type TaskCall struct {
+	message Message
+	err     error
+}
+
+// TasksConfig configures [NewTasks]. The zero value is ready to use.
+type TasksConfig struct {
+	// Queues holds settings by queue name. They are used only if the queue has to be created.
+	Queues map[string]QueueOptions
+	// Outbox is where [Task.EnqueueTx] writes.
+	Outbox Outbox
+}
+
+// Tasks enqueues tasks, and runs those that have a handler. It is safe for concurrent use.
+//
+// It creates a missing queue on first use, with retries that last about eight hours. It never changes an existing
+// queue, and returns an error instead of recreating a deleted queue whose topic was kept.
+type Tasks struct {
+	client *Client // nil in a recorder
+	config TasksConfig
+	queues sync.Map // from a name to its *taskQueue
+	mu     struct {
+		sync.Mutex
+		handlers map[string]Handler // by task name
+		handled  []string           // the queues of those tasks
+		recorded []Message
+	}
+}
+
+// NewTasks returns a Tasks that uses c. It makes no request.
+func NewTasks(c *Client, config TasksConfig) *Tasks {
+	if c == nil {
+		panic("client.NewTasks: the client is nil; in a test, use NewTaskRecorder")
+	}
+	return &Tasks{client: c, config: config}
+}
+
+func (t Task[Args]) check() error {
+	if !taskName.MatchString(t.Name) {
+		return fmt.Errorf("invalid task name %q: use 1 to 200 letters, digits, underscores, and (except at the start) dots and hyphens", t.Name)
+	}
+	if t.Queue == "" {
+		return fmt.Errorf("task %q has no queue; set Task.Queue", t.Name)
+	}
+	return nil
+}
+
+// Using returns a copy of the task whose jobs get these options, in place of any earlier ones.
+func (t Task[Args]) Using(options TaskOptions) Task[Args] {
+	t.options = options
+	return t
+}
+
+// Prepare encodes a call for [Tasks.EnqueueBatch] or [Tasks.Schedule], which return any error.
+func (t Task[Args]) Prepare(args Args) TaskCall {
+	if err := t.check(); err != nil {
+		return TaskCall{err: err}
+	}
+	value, err := encodeArguments(&args)
+	if err != nil {
+		return TaskCall{err: invalidArguments(t.Name, err)}
+	}
+	o := &t.options
+	m := Message{Topic: t.Queue, Value: value, ID: o.ID, Delay: o.Delay, TTL: o.TTL, Priority: o.Priority}
+	if o.Key != "" {
+		m.Key = []byte(o.Key)
+	}
+	// Publishing keeps only the first content type.
+	m.Headers = append([]Header{{Key: headerContent, Value: []byte("application/json")}}, o.Headers...)
+	m.SetHeader(headerTask, t.Name)
+	return TaskCall{message: m, err: m.check()}
+}
+
+// Enqueue stores a job for the task. Like [Client.Publish], it retries until ctx ends. It returns
+// [ErrInvalidArguments] if the handler would not receive args as they are.
+func (t Task[Args]) Enqueue(ctx context.Context, tasks *Tasks, args Args) (Published, error) {
+	result := tasks.EnqueueBatch(ctx, t.Prepare(args))[0]
+	return result, result.Err
+}
+
+// EnqueueTx writes a job into the outbox, as [PublishTx] does. It contacts no broker, so it does not create the queue.
+func (t Task[Args]) EnqueueTx(ctx context.Context, tasks *Tasks, tx Execer, args Args) error {
+	call := t.Prepare(args)
+	if call.err != nil {
+		return call.err
+	}
+	if tasks.client == nil {
+		tasks.record(call.message)
+		return nil
+	}
+	return tasks.config.Outbox.PublishTx(ctx, tx, call.message)
+}
+
+// EnqueueBatch stores the jobs of any mix of tasks, and returns a result for each call. Some may be stored while
+// others fail.
+func (ts *Tasks) EnqueueBatch(ctx context.Context, calls ...TaskCall) []Published {
+	results := make([]Published, len(calls))
+	messages := make([]Message, 0, len(calls))
+	failedQueues := map[string]error{}
+	for i, call := range calls {
+		queue := call.message.Topic
+		switch {
+		case call.err != nil:
+			results[i].Err = call.err
+		case ts.client == nil:
+			results[i] = ts.record(call.message)
+		default:
+			if failedQueues[queue] == nil {
+				failedQueues[queue] = ts.ensureQueue(ctx, queue)
+			}
+			results[i].Err = failedQueues[queue]
+			if results[i].Err == nil {
+				messages = append(messages, call.message)
+			}
+		}
+	}
+	if len(messages) == 0 {
+		return results
+	}
+	published := ts.client.PublishJobs(ctx, messages...)
+	for i := range results {
+		if results[i].Err == nil {
+			results[i] = published[0]
+			published = published[1:]
+		}
+	}
+	return results
+}
+
+// Schedule creates or updates a schedule that enqueues the call at each tick, as [Schedules.Create] does.
+// The call supplies the schedule's Topic, Key, Value and Headers.
+func (ts *Tasks) Schedule(ctx context.Context, spec Schedule, call TaskCall) (*ScheduleInfo, error) {
+	m := call.message
+	err := call.err
+	switch {
+	case err != nil:
+	case spec.Topic != "" || spec.Key != nil || spec.Value != nil || spec.Headers != nil:
+		err = errors.New("the task supplies Topic, Key, Value and Headers; leave them empty")
+	case m.ID != "" || m.Delay != 0 || m.TTL != 0 || m.Priority != 0:
+		err = errors.New("a scheduled task supports only the Key and Headers options")
+	case ts.client == nil:
+		err = errRecorder
+	default:
+		err = ts.ensureQueue(ctx, m.Topic)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create schedule %s: %w", spec.Name, err)
+	}
+	spec.Topic = m.Topic
+	spec.Key = m.Key
+	spec.Value = m.Value
+	spec.Headers = m.outgoingHeaders()
+	return ts.client.Schedules().Create(ctx, spec)
+}
+
+var errRecorder = errors.New("a task recorder has no broker; use package fanfoldtest")
+
+// NewTaskRecorder returns a Tasks for tests, which needs no broker or database. It validates and records what is
+// enqueued, and runs nothing. Read the jobs with [Task.Recorded] or [Tasks.Recorded].
+func NewTaskRecorder() *Tasks { return &Tasks{} }
+
+func (ts *Tasks) record(m Message) Published {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	position := queuewire.RecordPosition{Offset: int64(len(ts.mu.recorded))}
+	ts.mu.recorded = append(ts.mu.recorded, m)
+	return Published{Name: position.In(m.Topic).String()}
+}
+
+// Recorded returns all jobs that a [NewTaskRecorder] has recorded, in order and with their options.
+// It panics if ts is not a recorder, because a test that expects no jobs would always pass.
+func (ts *Tasks) Recorded() []Message {
+	if ts.client != nil {
+		panic("client.Tasks.Recorded: use NewTaskRecorder to record tasks")
+	}
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return slices.Clone(ts.mu.recorded)
+}
+
+// Recorded returns the arguments of this task's jobs in a [NewTaskRecorder], as a handler would receive them.
+// It panics if they cannot be decoded.
+func (t Task[Args]) Recorded(recorder *Tasks) (all []Args) {
+	for _, m := range recorder.Recorded() {
+		if m.Header(headerTask) != t.Name {
+			continue
+		}
+		var args Args
+		if err := decodeArguments(m.Value, &args); err != nil {
+			panic(invalidArguments(t.Name, err))
+		}
+		all = append(all, args)
+	}
+	return all
+}

@@ -1,0 +1,156 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// taskRetries last about eight hours. They are not written as a retry period, which older brokers refuse.
+var taskRetries = map[string]string{setting.Deliveries: "17", setting.Backoff: "10000"}
+
+// shortRetries is how long a rolling deploy may take, during which old workers fail the jobs of new tasks.
+const shortRetries = 10 * time.Minute
+
+// taskQueue lets concurrent callers share the creation of a queue.
+type taskQueue struct {
+	turn    chan struct{} // a lock that a caller can stop waiting for
+	ensured atomic.Bool
+}
+
+// ensureQueue creates a queue if it is missing. After its first success, it makes no more requests.
+func (ts *Tasks) ensureQueue(ctx context.Context, queue string) error {
+	entry, known := ts.queues.Load(queue)
+	if !known {
+		entry, _ = ts.queues.LoadOrStore(queue, &taskQueue{turn: make(chan struct{}, 1)})
+	}
+	q, _ := entry.(*taskQueue)
+	if q.ensured.Load() {
+		return nil
+	}
+	var err error
+	select {
+	case q.turn <- struct{}{}:
+		if !q.ensured.Load() {
+			err = ts.client.createTaskQueue(ctx, queue, ts.config.Queues[queue])
+			q.ensured.Store(err == nil)
+		}
+		<-q.turn
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("prepare queue %s: %w", queue, ts.client.dials.explain(err))
+	}
+	return nil
+}
+
+func taskQueueSpec(queue string, options QueueOptions) (queuewire.Spec, []typedField, error) {
+	spec, fields, err := options.spec(queue)
+	if options.Group != "" || spec.Configs[setting.Reset] != "" {
+		err = errors.New("TasksConfig.Queues does not support Group or Start; to recreate a deleted queue, use Client.CreateQueue")
+	}
+	spec.Mode = queuewire.OnlyCreate
+	if options.RetryFor == 0 {
+		chosen := spec.Configs
+		spec.Configs = maps.Clone(taskRetries)
+		maps.Copy(spec.Configs, chosen)
+	}
+	return spec, fields, err
+}
+
+// createTaskQueue waits through an outage, until ctx ends.
+func (c *Client) createTaskQueue(ctx context.Context, queue string, options QueueOptions) error {
+	spec, fields, err := taskQueueSpec(queue, options)
+	if err != nil {
+		return err
+	}
+	o := outage{topic: queue, group: queue, rotation: &c.rotation}
+	for try := 0; ctx.Err() == nil; try++ {
+		err := o.ask(ctx, &c.dials, func(ctx context.Context) error {
+			_, err := c.makeQueue(ctx, c.groups, spec)
+			return err
+		})
+		switch {
+		case err == nil:
+			return nil
+		case errors.Is(err, kerr.GroupAuthorizationFailed), errors.Is(err, kerr.TopicAuthorizationFailed):
+			return nil // the producer or worker role; publishing or subscribing reports a missing queue
+		case queuewire.CauseOf(err) == queuewire.WasDeleted:
+			return fmt.Errorf("%w while its topic stayed, so its finished jobs would run again; "+
+				"create it with: fanfold queue create %s --from end (or --from beginning)", err, queue)
+		case !passes(err) && !c.rotation.awaits(err) && !errors.Is(err, errNoHandshake):
+			return withFieldName(err, fields)
+		}
+		if hopeless := o.hopeless(err, time.Now()); hopeless != nil {
+			return hopeless
+		}
+		if try == 1 {
+			c.log.Warn("the queue cannot be set up yet; trying again", "queue", queue, "cause", err)
+		}
+		wait.For(ctx, retries.Pause(try))
+		c.producer.ForceMetadataRefresh() // franz-go keeps a dead broker until a list of the brokers lacks it
+	}
+	return ctx.Err()
+}
+
+// warnOfShortRetries logs if a queue's retries would not outlast a deploy. backoff is the worker's own, or nil.
+func (c *Client) warnOfShortRetries(ctx context.Context, queue string, backoff func(int) time.Duration) {
+	describe := queuewire.Describe{Queue: queuewire.Queue{Topic: queue, Group: queue}, Details: queuewire.Details{Configs: true}}
+	a, err := c.call(ctx, queuewire.Call{Describe: &describe}, "a Fanfold broker is required")
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil || a.Described.ConfigsHidden {
+		cause := cmp.Or(err, errors.New("this user may not read the queue's settings"))
+		c.log.Info("cannot check for how long the queue retries a failed job", "queue", queue, "cause", cause)
+		return
+	}
+	if period := retryPeriod(a.Described.Configs, backoff); period < shortRetries {
+		text := fmt.Sprintf("the queue retries a failed job for only %d seconds, so a deploy or a short outage can turn jobs into dead letters", period/time.Second)
+		c.log.Warn(text, "queue", queue, "remedy", "fanfold queue create "+queue+" --max-deliveries 17 --backoff 10s --max-backoff 1h")
+	}
+}
+
+// retryPeriod adds up the pauses between a job's attempts, until they reach shortRetries.
+func retryPeriod(configs []queuewire.Config, backoff func(int) time.Duration) (total time.Duration) {
+	texts := map[string]string{}
+	numbers := map[string]int64{}
+	for _, config := range configs {
+		if config.Value != nil {
+			texts[config.Name] = *config.Value
+			numbers[config.Name], _ = strconv.ParseInt(*config.Value, 10, 64) // 0 for those that are text
+		}
+	}
+	limit := int(numbers[setting.Deliveries])
+	if limit < 0 {
+		return shortRetries
+	}
+	first := numbers[setting.Backoff]
+	if backoff == nil && first == 0 {
+		backoff = growing
+	}
+	for attempt := 1; attempt < limit && total < shortRetries; attempt++ {
+		var pause time.Duration
+		if backoff != nil {
+			pause = backoff(attempt)
+		}
+		if pause == 0 && first > 0 {
+			millis := setting.BackoffMillis(texts[setting.BackoffPolicy], first, numbers[setting.MaxBackoff], attempt)
+			pause = time.Duration(millis) * time.Millisecond
+		}
+		total += pause
+	}
+	return total
+}

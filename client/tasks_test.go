@@ -1,0 +1,127 @@
+//go:build ci
+
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/client/fanfoldtest"
+	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+)
+
+// interop/libraries has the scenarios that all three libraries share.
+
+func emailTask(queue string) client.Task[Email] { return client.Task[Email]{Name: queue, Queue: queue} }
+
+func TestTaskBatchCreatesQueuesAndReportsEachCall(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	must(t, c.CreateQueue(t.Context(), "old", client.QueueOptions{MaxDeliveries: 3}))
+	tasks := client.NewTasks(c, client.TasksConfig{Queues: map[string]client.QueueOptions{
+		"old": {MaxDeliveries: 9}, "own": {MaxDeliveries: 9}, "period": {RetryFor: 8 * time.Hour}, "bad": {Start: client.StartOldest},
+	}})
+	var calls []client.TaskCall
+	for _, queue := range []string{"old", "bad", "own", "no name", "period", "usual", "old"} {
+		calls = append(calls, emailTask(queue).Prepare(Email{}))
+	}
+	var names []string
+	for _, result := range tasks.EnqueueBatch(t.Context(), calls...) {
+		if result.Err != nil {
+			result.Name = "failed"
+		}
+		names = append(names, result.Name)
+	}
+	if fmt.Sprint(names) != "[old:0:0 failed own:0:0 failed period:0:0 usual:0:0 old:0:1]" {
+		t.Errorf("the results are %v", names)
+	}
+	for queue, want := range map[string]string{"old": "3", "own": "9", "period": "22", "usual": "17"} {
+		if got := ownConfigs(t, c, queue)[setting.Deliveries]; got != want {
+			t.Errorf("%s has the limit %s, want %s", queue, got, want)
+		}
+	}
+}
+
+func TestTaskWorkerEndsWithItsFirstError(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	b.MakeQueue("present")
+	tasks := client.NewTasks(b.Client(), client.TasksConfig{})
+	emailTask("present").Handle(tasks, deliver)
+	emailTask("missing").Handle(tasks, deliver)
+	if err := tasks.Work(t.Context(), client.Options{RequireQueue: true}); !errors.Is(err, client.ErrNoQueue) {
+		t.Errorf("the error is %v", err)
+	}
+	if err := tasks.Work(t.Context(), client.Options{}, "other"); !strings.Contains(fmt.Sprint(err), `no task of queue "other"`) {
+		t.Errorf("the error is %v", err)
+	}
+}
+
+func TestTasksStartDuringAnOutage(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster, _ := startCluster(t, "jobs", 1)
+		for id := range int32(3) {
+			cluster.Node(id+1).Kill(crashfs.DropAll, true)
+		}
+		c, _ := loggingClient(t, cluster.Addresses(), kgo.Dialer(cluster.ClientHost(3).Dialer()))
+		defer c.Close()
+		tasks := client.NewTasks(c, client.TasksConfig{})
+		seen := newTally()
+		SendEmail.Handle(tasks, func(ctx context.Context, _ Email, m *client.Message) error { return seen.handler(ctx, m) })
+		defer work(t, func(ctx context.Context) error { return tasks.Work(ctx, client.Options{}) })()
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		if err := signUp(ctx, tasks, "lost"); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrUncertain) {
+			t.Errorf("the error is %v", err)
+		}
+		must(t, tasks.Work(ctx, client.Options{}))
+		must(t, cluster.Heal())
+		var producers sync.WaitGroup
+		for _, address := range numbered(5) {
+			producers.Go(func() { check(signUp(t.Context(), tasks, address)) })
+		}
+		producers.Wait()
+		seen.await(t, 5)
+	})
+}
+
+// BenchmarkTaskWorker compares a task with a plain handler that decodes the same JSON.
+func BenchmarkTaskWorker(b *testing.B) {
+	for _, kind := range []string{"plain", "task"} {
+		b.Run("handler="+kind, func(b *testing.B) {
+			c := fanfoldtest.Start(b).Client()
+			tasks := client.NewTasks(c, client.TasksConfig{})
+			calls := make([]client.TaskCall, b.N)
+			for i := range calls {
+				calls[i] = SendEmail.Prepare(Email{To: "ada@example.com", Text: "Welcome!"})
+			}
+			must(b, tasks.EnqueueBatch(b.Context(), calls...)[0].Err)
+			var unfinished sync.WaitGroup
+			unfinished.Add(b.N)
+			handler := func(context.Context, Email, *client.Message) error {
+				unfinished.Done()
+				return nil
+			}
+			SendEmail.Handle(tasks, handler)
+			b.ResetTimer()
+			work(b, func(ctx context.Context) error {
+				options := client.Options{Concurrency: 64}
+				if kind == "task" {
+					return tasks.Work(ctx, options)
+				}
+				return c.Subscribe(ctx, SendEmail.Queue, client.Handle(handler), options)
+			})
+			unfinished.Wait()
+		})
+	}
+}

@@ -1,0 +1,118 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// These errors fail an attempt like any other, so the job is retried, and survives a rolling deploy.
+var (
+	// ErrUnknownTask means that the worker has no handler for a job's task.
+	ErrUnknownTask error = &taskError{"UnknownTask", "this worker has no task"}
+	// ErrInvalidArguments means that a task's arguments cannot be encoded, or do not fit the handler's type.
+	ErrInvalidArguments error = &taskError{"InvalidArguments", "invalid arguments"}
+	// ErrNotATask means that a job was published without a task's name.
+	ErrNotATask error = &taskError{"NotATask", "the job has no fanfold.task header; enqueue it as a task, or publish it to another queue"}
+)
+
+// taskError appears in a job's history with the same type in all three libraries.
+type taskError struct{ typeName, text string }
+
+func (e *taskError) Error() string     { return e.text }
+func (e *taskError) ErrorType() string { return e.typeName }
+
+// Handle registers the task's handler for later calls of [Tasks.Work]. The context and the result mean the same as
+// for a [Handler]. Like [net/http.Handle], it panics if the task is invalid or its name is already registered.
+func (t Task[Args]) Handle(tasks *Tasks, handler func(ctx context.Context, args Args, job *Message) error) {
+	if err := t.check(); err != nil {
+		panic(err)
+	}
+	tasks.register(t.Name, t.Queue, func(ctx context.Context, m *Message) error {
+		var args Args
+		if err := decodeArguments(m.Value, &args); err != nil {
+			return invalidArguments(t.Name, err)
+		}
+		return handler(ctx, args, m)
+	})
+}
+
+func (ts *Tasks) register(name, queue string, handler Handler) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if ts.mu.handlers[name] != nil {
+		panic(fmt.Errorf("task %q already has a handler", name))
+	}
+	if ts.mu.handlers == nil {
+		ts.mu.handlers = map[string]Handler{}
+	}
+	ts.mu.handlers[name] = handler
+	ts.mu.handled = append(ts.mu.handled, queue)
+}
+
+// dispatcher returns a handler for the tasks that are registered now, and their queues.
+func (ts *Tasks) dispatcher() (Handler, []string) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	handlers := maps.Clone(ts.mu.handlers) // so that jobs need no lock
+	return func(ctx context.Context, m *Message) error {
+		name := m.Header(headerTask)
+		if handler := handlers[name]; handler != nil {
+			return handler(ctx, m)
+		}
+		if name == "" {
+			return ErrNotATask
+		}
+		return fmt.Errorf("%w %.200q; deploy a worker that defines it", ErrUnknownTask, name)
+	}, slices.Clone(ts.mu.handled)
+}
+
+// Work runs the registered tasks until ctx ends, with one [Client.Subscribe] for each queue. By default it works on
+// the queues of all registered tasks. The options apply to each queue separately, and with RequireQueue no queue is
+// created. If one subscription fails, the others shut down, and Work returns the error.
+func (ts *Tasks) Work(ctx context.Context, options Options, queues ...string) error {
+	dispatch, handled := ts.dispatcher()
+	switch {
+	case ts.client == nil:
+		return fmt.Errorf("work on tasks: %w", errRecorder)
+	case options.Group != "":
+		return errors.New("work on tasks: Options.Group is not supported, because a task's group has the name of its queue")
+	case len(handled) == 0:
+		return errors.New("work on tasks: no task has a handler; call Task.Handle first")
+	case len(queues) == 0:
+		queues = handled
+	}
+	queues = slices.Compact(slices.Sorted(slices.Values(queues)))
+	for _, queue := range queues {
+		if !slices.Contains(handled, queue) {
+			return fmt.Errorf("work on tasks: no task of queue %q has a handler", queue)
+		}
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	errs := make([]error, len(queues))
+	var running sync.WaitGroup
+	for i, queue := range queues {
+		running.Go(func() {
+			defer stop()
+			errs[i] = ts.workOn(ctx, queue, dispatch, options, &running)
+		})
+	}
+	running.Wait()
+	return errors.Join(errs...)
+}
+
+func (ts *Tasks) workOn(ctx context.Context, queue string, dispatch Handler, options Options, running *sync.WaitGroup) error {
+	if !options.RequireQueue {
+		// After a shutdown has begun, Subscribe returns nil at once.
+		if err := ts.ensureQueue(ctx, queue); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+	options.RequireQueue = true // Subscribe would create a queue with short retries
+	running.Go(func() { ts.client.warnOfShortRetries(ctx, queue, options.Backoff) })
+	return ts.client.Subscribe(ctx, queue, dispatch, options)
+}

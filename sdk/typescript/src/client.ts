@@ -50,12 +50,17 @@ function checkHandler(handler: unknown): void {
   if (handler.length > 1) throw new TypeError("a handler gets one argument, and no callback: return a promise");
 }
 
+/** The parts of each client that Tasks needs. The package does not export this. */
+export const internalsOf = new WeakMap<Fanfold, { transport: Transport; enqueues: Set<Promise<unknown>> }>();
+
 /** A client of a broker or a cluster. One is enough for a process. It connects when it is used. */
 export class Fanfold {
   readonly #transport: Transport;
   readonly #traceparent: Config["traceparent"];
   readonly #encode: Encode | undefined;
   readonly #outboxes = new Map<string, Outbox>();
+  /** Open enqueues of tasks. They reach an outbox only once their queue exists. */
+  readonly #enqueues = new Set<Promise<unknown>>();
   readonly #workers = new Map<Pick<Worker<unknown>, "stop" | "isCaller">, Promise<void>>();
 
   constructor(config: Config = {}) {
@@ -63,6 +68,7 @@ export class Fanfold {
     this.#transport = new Transport(connection);
     this.#traceparent = traceparent;
     this.#encode = checkEncode(encode);
+    internalsOf.set(this, { transport: this.#transport, enqueues: this.#enqueues });
   }
 
   /** Creates a queue, or changes the settings that the options name. It is safe at each start. */
@@ -228,6 +234,7 @@ export class Fanfold {
 
   async #closeWhenDone(): Promise<void> {
     await Promise.allSettled(this.#workers.values());
+    await Promise.allSettled(this.#enqueues);
     await Promise.all([...this.#outboxes.values()].map((outbox) => outbox.done));
     this.#transport.close();
   }

@@ -55,7 +55,7 @@ interface Made {
   jobs?: number;
 }
 
-function bodyOf(options: Omit<QueueOptions, "group">): Record<string, unknown> {
+export function bodyOf(options: Omit<QueueOptions, "group">): Record<string, unknown> {
   const { ifDeleted = "rerun", ...settings } = options;
   if (ifDeleted !== "refuse" && ifDeleted !== "rerun") throw new TypeError(`ifDeleted is ${inspect(ifDeleted)}; it must be "refuse" or "rerun"`);
   if (typeof settings.maxLength === "number") settings.maxLength = String(settings.maxLength);

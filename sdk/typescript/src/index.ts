@@ -9,4 +9,7 @@ export { publishTx, type PublishTxOptions } from "./outbox.js";
 export type { OrmTransaction, Transaction } from "./transactions.js";
 export { BatchError, type Published } from "./publisher.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";
+export { InvalidArguments, type Parse } from "./task-arguments.js";
+export type { TaskQueueOptions } from "./task-queues.js";
+export { NotATask, Tasks, UnknownTask, type Task, type TaskCall, type TaskOptions, type TasksConfig, type WorkOptions } from "./tasks.js";
 export type { BatchHandler, BatchOptions, Handler, SubscribeOptions } from "./worker.js";

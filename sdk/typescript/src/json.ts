@@ -61,18 +61,16 @@ function lossIn(given: unknown, key: string): Loss | undefined {
   return { what: `of the type ${value.constructor?.name || tagOf(value)}`, path: "" };
 }
 
-const ADVICE = "convert it, or set the encode option";
-
-export function jsonOf(data: unknown): string {
+export function jsonOf(data: unknown, advice = "convert it, or set the encode option"): string {
   let json: string | undefined;
   try {
     json = JSON.stringify(data); // it comes first, because it finds cycles
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause;
-    throw new TypeError(`cannot encode the data as JSON: ${cause.message}; ${ADVICE}`, { cause });
+    throw new TypeError(`cannot encode the data as JSON: ${cause.message}; ${advice}`, { cause });
   }
   const loss = lossIn(data, "");
-  if (loss) throw new TypeError(`data${loss.path} is ${loss.what}, which JSON cannot hold; ${ADVICE}`);
+  if (loss) throw new TypeError(`data${loss.path} is ${loss.what}, which JSON cannot hold; ${advice}`);
   if (json === undefined) throw new TypeError("data is undefined, which JSON cannot hold");
   return json;
 }

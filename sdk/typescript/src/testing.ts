@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Fanfold } from "./client.js";
 import { refuseUnknown } from "./errors.js";
 import type { Job } from "./job.js";
+import { recordings, type TaskCall, type Tasks } from "./tasks.js";
 import { Transport } from "./transport.js";
 import { MAX_BATCH, bytesOf, queuePath, type Value } from "./wire.js";
 
@@ -34,6 +35,19 @@ export function makeJob<T>(data: T, fields: Partial<Omit<Job<T>, "data">> = {}):
   const { attempt = fields.deliveries ?? 1, deliveries = attempt } = fields;
   const signals = { signal: new AbortController().signal, shutdown: new AbortController().signal };
   return { data, value: Buffer.alloc(0), name: "test:0:0", headers: {}, ...signals, ...fields, attempt, deliveries };
+}
+
+/** Runs `action`, and returns the calls that were enqueued meanwhile. They are validated, but reach no broker or database. */
+export async function recordTasks(tasks: Tasks, action: () => unknown): Promise<TaskCall[]> {
+  if (recordings.has(tasks)) throw new TypeError("these tasks are already being recorded; run such tests one at a time");
+  const calls: TaskCall[] = [];
+  recordings.set(tasks, calls);
+  try {
+    await action();
+  } finally {
+    recordings.delete(tasks);
+  }
+  return calls;
 }
 
 const WAIT_MS = 30_000;

@@ -223,10 +223,10 @@ export class Transport {
   }
 
   /**
-   * Repeats a request until it succeeds or the time is over.
+   * Repeats a request until it succeeds, the time is over, or the signal has aborted.
    * A request that is not `repeatable` is sent again only if it surely was not carried out.
    */
-  async call<T>(method: string, path: string, body?: string, { repeatable = true } = {}): Promise<T> {
+  async call<T>(method: string, path: string, body?: string, { repeatable = true, signal }: { repeatable?: boolean; signal?: AbortSignal } = {}): Promise<T> {
     const deadline = performance.now() + this.timeoutMs;
     const lateAfterMs = Math.max(CALL_LATE_MS, this.lateAfterMs(method));
     const start = () => {
@@ -239,7 +239,7 @@ export class Transport {
       if (!result.temporary || (result.code === "uncertain" && !repeatable)) throw result;
       this.warnSeldom(`${result.message}; trying again`);
       await backoff(failures, deadline - performance.now());
-      if (performance.now() >= deadline) throw result;
+      if (performance.now() >= deadline || signal?.aborted) throw result;
     }
   }
 

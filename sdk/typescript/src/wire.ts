@@ -65,7 +65,7 @@ export function withOptionNames(text: string): string {
   });
 }
 
-const WAS_DELETED =
+export const WAS_DELETED =
   "the queue was deleted while its topic stayed, so its finished jobs would run again; " +
   'pass from: "end" to skip all jobs in the topic, or ifDeleted: "rerun" to run them';
 

@@ -1,0 +1,85 @@
+// Creates the queues of tasks, and checks their retries.
+import { bodyOf, type QueueOptions } from "./declare.js";
+import { FanfoldError, checkOptions } from "./errors.js";
+import { backoff } from "./timers.js";
+import type { Transport } from "./transport.js";
+import { WAS_DELETED, queuePath, withOptionNames } from "./wire.js";
+
+export type TaskQueueOptions = Omit<QueueOptions, "group" | "from" | "ifDeleted">;
+
+/** About eight hours. They are not written as retryFor, which older brokers refuse. */
+const RETRIES = { maxDeliveries: 17, backoff: 10_000 };
+/** How long a rolling deploy may take, during which old workers fail the jobs of new tasks. */
+const SHORT_RETRIES_MS = 600_000;
+const KEEP_DELETED = { if_deleted: "refuse" };
+
+interface Made {
+  existed: boolean;
+  changes: { what: string; before: string }[];
+  notes: string[];
+}
+
+export function creationBody(options: TaskQueueOptions): string {
+  const given = Object.fromEntries(Object.entries(checkOptions(options)).filter(([, value]) => value !== undefined));
+  if ("from" in given || "ifDeleted" in given) throw new TypeError("Tasks never recreates a deleted queue, so from and ifDeleted are only for declare");
+  return JSON.stringify({ ...bodyOf("retryFor" in given ? given : { ...RETRIES, ...given }), ...KEEP_DELETED });
+}
+
+async function createIfMissing(transport: Transport, queue: string, body: string, signal: AbortSignal): Promise<void> {
+  const path = queuePath(queue, undefined);
+  const found = await transport.call<Made>("PUT", `${path}&dry_run=true`, JSON.stringify(KEEP_DELETED), { signal });
+  if (found.existed) return;
+  const made = await transport.call<Made>("PUT", path, body, { repeatable: false, signal });
+  for (const note of made.notes) transport.warn(`queue "${queue}": ${withOptionNames(note)}`);
+  if (made.existed && made.changes.length > 0) {
+    // Someone else created the queue between the two requests. A PUT cannot be conditional, so it is undone.
+    const configs = Object.fromEntries(made.changes.map(({ what, before }) => [what, before]));
+    await transport.call("PUT", path, JSON.stringify({ configs, ...KEEP_DELETED }));
+  }
+}
+
+/** Creates a queue if it is missing. It waits through an outage until the signal aborts. */
+export async function ensureQueue(transport: Transport, queue: string, body: string, signal: AbortSignal): Promise<void> {
+  for (let failures = 0; ; failures++) {
+    try {
+      return await createIfMissing(transport, queue, body, signal);
+    } catch (error) {
+      if (!(error instanceof FanfoldError)) throw error;
+      if (error.code === "denied") return; // the producer or worker role; a publish or take reports a missing queue
+      if (error.message === WAS_DELETED) {
+        const remedy = `create it with: fanfold queue create ${queue} --from end (or --from beginning)`;
+        throw new FanfoldError(error.code, `queue "${queue}" was deleted while its topic stayed, so its finished jobs would run again; ${remedy}`);
+      }
+      const code = error.code === "uncertain" ? "unavailable" : error.code; // no job has been sent
+      if (!error.temporary || signal.aborted) throw new FanfoldError(code, `prepare queue "${queue}": ${error.message}`);
+    }
+    await backoff(failures);
+  }
+}
+
+/** Adds up the pauses between a job's attempts. The broker omits some configs that have their default. */
+function retryPeriod(configs: Map<string, string>): number {
+  const attempts = Number(configs.get("share.delivery.count.limit") ?? -1); // the worker role sees no configs
+  if (attempts < 0) return Infinity;
+  const first = Number(configs.get("fanfold.retry.backoff.ms") ?? 0);
+  const longest = Number(configs.get("fanfold.retry.backoff.max.ms") ?? 3_600_000);
+  const policy = configs.get("fanfold.retry.backoff.policy") ?? "exponential";
+  let total = 0;
+  let pause = first;
+  for (let attempt = 1; attempt < attempts; attempt++) {
+    total += Math.min(pause, longest);
+    if (policy === "linear") pause += first;
+    if (policy === "exponential") pause *= 2;
+  }
+  return total;
+}
+
+export async function warnOfShortRetries(transport: Transport, queue: string, signal: AbortSignal): Promise<void> {
+  const { configs } = await transport.call<{ configs: { name: string; value: string }[] | null }>("GET", queuePath(queue, undefined), undefined, { signal });
+  const period = retryPeriod(new Map(configs?.map(({ name, value }) => [name, value])));
+  if (period >= SHORT_RETRIES_MS) return;
+  transport.warn(
+    `queue "${queue}" retries a failed job for only ${Math.floor(period / 1000)} seconds, so a deploy or a short outage can turn jobs into ` +
+      `dead letters; run: fanfold queue create ${queue} --max-deliveries 17 --backoff 10s --max-backoff 1h`,
+  );
+}

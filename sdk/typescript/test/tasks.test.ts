@@ -1,0 +1,24 @@
+// This file is only compiled, by `npm run lint`. It fails if one of the mistakes is accepted.
+import type { Tasks, Transaction } from "../src/index.js";
+
+interface Email {
+  to: string;
+  subject?: string;
+}
+
+export async function mistakes(tasks: Tasks, tx: Transaction): Promise<void> {
+  const send = tasks.define<Email>("send", { queue: "q" });
+  await send.handle(({ to }, job) => to.length + job.attempt).enqueue({ to: "ada" });
+  // @ts-expect-error: a wrong type
+  await send.enqueue({ to: 7 });
+  // @ts-expect-error: a missing argument
+  await send.using({ delay: 1 }).enqueue({});
+  // @ts-expect-error: an unknown argument
+  await send.enqueueTx(tx, { to: "ada", cc: "grace" });
+  // @ts-expect-error: the handler needs more than the task promises
+  send.handle((args: Required<Email>) => args);
+  // @ts-expect-error: the type comes from parse
+  tasks.define("parsed", { queue: "q", parse: (json) => ({ id: Number(json.id) }) }).prepare({ id: "7" });
+  // @ts-expect-error: a task without a type has no arguments
+  tasks.define("bare", { queue: "q" }).prepare({ id: 7 });
+}

@@ -88,10 +88,16 @@ run_gate() {
   done
 }
 
-# has_result IMPORT_PATH TEST fails unless the test has ended in this step, because `go test -run` ignores an unknown name.
+# has_history fails in a shallow clone and in an archive.
+has_history() { git cat-file -e "$lint_since^{commit}" 2>/dev/null; }
+
+# has_result IMPORT_PATH TEST fails unless the test has run in this step, because `go test -run` ignores an unknown name.
 has_result() {
   grep -qE "\"Package\":\"$1\",\"Test\":\"$2\"" "$step_dir/tests.json" ||
     die "no test that matches $2 has ended in $1. If you have renamed or moved it, change .ci/gate.txt"
+  has_history || return 0 # the tests of releases then skip themselves, and the summary lists them
+  grep -qE "\"Action\":\"(pass|fail)\",\"Package\":\"$1\",\"Test\":\"$2\"" "$step_dir/tests.json" ||
+    die "$2 in $1 was skipped, but the gate needs it. The summary has the reason"
 }
 
 # packages TEMPLATE prints what `go list` makes of the template for each package, as words for go_test.
@@ -165,7 +171,7 @@ lint_all_go() {
 }
 
 lint_new_go() {
-  if ! git cat-file -e "$lint_since^{commit}" 2>/dev/null; then
+  if ! has_history; then
     not_run "golangci-lint: it needs git and the commit $lint_since to tell new code from old. In a shallow clone, run: git fetch --unshallow"
     return
   fi

@@ -20,7 +20,10 @@ while [ $# -gt 0 ]; do
 done
 if [ "$INTEROP_BROKER" = kafka ]; then bash setup.sh --kafka; else bash setup.sh; fi
 status=0
-go test "${flags[@]}" ./amqpdiff ./broker ./driver ./group ./tree ./clients/... || status=1
+# Package libraries has a step of its own.
+others=$(go list ./... | grep -vE '/interop(/groupdiff|/libraries(/.*)?)?$')
+# shellcheck disable=SC2086 # one word for each package
+go test "${flags[@]}" $others || status=1
 go test "${flags[@]}" ./groupdiff || status=1 # it builds Fanfold by itself
 # One package by itself prints as it goes.
 go test -v "${flags[@]}" "$@" . || status=1

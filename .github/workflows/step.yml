@@ -37,7 +37,9 @@ jobs:
             ~/go/pkg/mod
             ~/.cache/go-build
             ~/.cache/fanfold*
-          key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**', 'sdk/*/package*.json', 'sdk/*/requirements*') }}
+          # An existing key is never saved again, so the key must change with the code.
+          key: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**', 'sdk/*/package*.json', 'sdk/*/requirements*') }}-${{ github.sha }}
+          restore-keys: ${{ inputs.step }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum', '.ci/*', 'interop/clients/**', 'sdk/*/package*.json', 'sdk/*/requirements*') }}-
       - uses: mamba-org/setup-micromamba@v2
         if: inputs.step == 'test' || inputs.step == 'processes' || inputs.step == 'deploy' || inputs.step == 'interop' || inputs.step == 'libraries'
       - run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer # for the tests of the outbox

@@ -32,6 +32,8 @@ func TestKnownConstraints(t *testing.T) {
 // Go ignores a file with a mistyped tag without any message, so its tests would never run.
 func TestBuildConstraintsOfTests(t *testing.T) {
 	buildLine := regexp.MustCompile(`(?m)^//go:build (.*?)\r?$`)
+	otherModule := regexp.MustCompile(`/(interop|deploy/check|deploy/dist)/`)
+	tierTag := regexp.MustCompile(`\b(ci|processes)\b`)
 	found := 0
 	err := filepath.WalkDir(repository, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -51,6 +53,9 @@ func TestBuildConstraintsOfTests(t *testing.T) {
 		head, _, _ := strings.Cut("\n"+string(text), "\npackage ")
 		if line := buildLine.FindStringSubmatch(head); line != nil {
 			found++
+			if otherModule.MatchString(filepath.ToSlash(path)) && tierTag.MatchString(line[1]) {
+				t.Errorf("%s: .ci/run sets the tags ci and processes only in the main module. Remove the constraint %q", path, line[1])
+			}
 			if !knownConstraint.MatchString(line[1]) {
 				t.Errorf("%s: .ci/run may never run a file with the constraint %q. Use ci or processes, followed by conditions such as && linux", path, line[1])
 			}

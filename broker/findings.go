@@ -31,6 +31,7 @@ func (s *Server) addFindingSources() {
 	registry.Add(finding.Source{Name: finding.Schedule, Shared: true, Check: s.queues.Schedules.Findings})
 	registry.Add(finding.Source{Name: finding.DeadLetters, Shared: true, Check: s.queues.Hub.Findings})
 	registry.Add(finding.Source{Name: finding.Stall, Shared: true, Check: s.queues.Adviser.Findings})
+	registry.Add(finding.Source{Name: finding.Stuck, Shared: true, Check: s.queues.Adviser.StuckFindings})
 }
 
 // onController restricts a check to the metadata's leader. It is for checks of the metadata, which every node has.

@@ -64,6 +64,52 @@ tests:
         eval_time: 7d1h
         exp_samples: [{labels: '{alertname="FanfoldUpgradeNotFinalized"}', value: 1}]
 
+  - name: one cluster gets its first backup, and another does not
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_backup_age_seconds{job="fanfold", namespace="daily", instance="a"}', values: "-1x1440 0+60x200"}
+      - {series: 'fanfold_backup_age_seconds{job="fanfold", namespace="never", instance="b"}', values: "-1x800"} # its pod is replaced
+      - {series: 'fanfold_backup_age_seconds{job="fanfold", namespace="never", instance="c"}', values: "_x800 -1x840"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25h, exp_samples: []}
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing"})'
+        eval_time: 27h
+        exp_samples:
+          - {labels: '{alertname="FanfoldNoBackup", namespace="never"}', value: 1}
+
+  - name: a certificate has two weeks and an hour left, and is renewed after two hours
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_certificate_expiry_seconds{job="fanfold", instance="a", listener="HTTP"}', values: "1213200x120 7776000x20"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 55m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="FanfoldCertificateExpiresSoon"}', value: 1}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 130m, exp_samples: []}
+
+  - name: queues have warnings
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_group_warning{job="fanfold", instance="a", source="dead_jobs", group="g", topic="dying"}', values: "1x10"}
+      - {series: 'fanfold_group_warning{job="fanfold", instance="b", source="dead_jobs", group="g", topic="dying"}', values: "1x10"}
+      - {series: 'fanfold_group_warning{job="fanfold", instance="a", source="failing", group="g", topic="failing"}', values: "1x10"}
+      - {series: 'fanfold_group_warning{job="fanfold", instance="a", source="stuck", group="g", topic="hanging"}', values: "1x10"}
+      - {series: 'fanfold_group_warning{job="fanfold", instance="a", source="push", group="g", topic="pushed"}', values: "1x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname, topic) (ALERTS{alertstate="firing"})'
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="FanfoldNewDeadLetters", topic="dying"}', value: 1}
+      - expr: 'count by (alertname, topic) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="FanfoldNewDeadLetters", topic="dying"}', value: 1}
+          - {labels: '{alertname="FanfoldJobsFailing", topic="failing"}', value: 1}
+          - {labels: '{alertname="FanfoldQueueStuck", topic="hanging"}', value: 1}
+          - {labels: '{alertname="FanfoldQueueStuck", topic="pushed"}', value: 1}
+
   - name: everything goes wrong
     interval: 1m
     input_series:

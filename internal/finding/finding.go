@@ -44,6 +44,7 @@ const (
 	SNS         = "sns"
 	DeadLetters = "dead_letters"
 	Stall       = "stall"
+	Stuck       = "stuck"
 )
 
 // Finding is something that an operator should know, with its remedy.

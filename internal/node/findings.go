@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strconv"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -66,6 +68,7 @@ var findingsDesc = prometheus.NewDesc("fanfold_findings",
 
 // collectFindings also sends the counts that are 0, so that every series exists before it is needed.
 func (n *Node) collectFindings(ch chan<- prometheus.Metric, found []finding.Finding) {
+	collectGroupWarnings(ch, found)
 	for _, source := range n.findings.Sources() {
 		counts := map[finding.Severity]float64{}
 		for _, f := range found {
@@ -76,5 +79,26 @@ func (n *Node) collectFindings(ch chan<- prometheus.Metric, found []finding.Find
 		for _, severity := range finding.Severities {
 			ch <- prometheus.MustNewConstMetric(findingsDesc, prometheus.GaugeValue, counts[severity], source, string(severity))
 		}
+	}
+}
+
+var groupWarningDesc = prometheus.NewDesc("fanfold_group_warning",
+	"1 while this node reports a warning about a queue or group. Healthy queues have no series.", []string{"source", "group", "topic"}, nil)
+
+// collectGroupWarnings lets alerts name the queue of a finding. It ignores metrics.detail.limit, because only
+// queues in trouble have a series.
+func collectGroupWarnings(ch chan<- prometheus.Metric, found []finding.Finding) {
+	series := map[[3]string]bool{}
+	for _, f := range found {
+		if f.Severity != finding.Warning || f.Group == "" {
+			continue
+		}
+		if !utf8.ValidString(f.Group) { // Prometheus refuses such a label
+			f.Group = strconv.QuoteToASCII(f.Group)
+		}
+		series[[3]string{f.Source, f.Group, f.Topic}] = true
+	}
+	for labels := range series {
+		ch <- prometheus.MustNewConstMetric(groupWarningDesc, prometheus.GaugeValue, 1, labels[:]...)
 	}
 }

@@ -26,6 +26,7 @@ type riskCollector struct{ node *Node }
 
 func (riskCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- findingsDesc
+	ch <- groupWarningDesc
 	ch <- risksDesc
 	ch <- catchUpDesc
 }

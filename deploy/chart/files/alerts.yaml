@@ -13,6 +13,22 @@ groups:
           summary: "The newest backup is more than 26 hours old"
           description: "See why fanfold backup create does not run, or fails."
 
+      - alert: FanfoldNoBackup
+        expr: max without (instance, pod) (fanfold_backup_age_seconds{job="fanfold"}) < 0
+        for: 26h
+        labels: {severity: ticket}
+        annotations:
+          summary: "No backup of this cluster has ever succeeded"
+          description: "Schedule fanfold backup create, or check why it fails. Silence this alert if the cluster needs no backups."
+
+      - alert: FanfoldCertificateExpiresSoon
+        expr: fanfold_certificate_expiry_seconds{job="fanfold"} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The certificate of the {{ $labels.listener }} listener on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew the certificate. New connections fail once it has expired."
+
       - alert: FanfoldTieredStorageFails
         expr: fanfold_tiered_failing{job="fanfold"} > 0
         for: 10m
@@ -251,6 +267,30 @@ groups:
         annotations:
           summary: "Queue {{ $labels.topic }} has ready jobs and idle workers, but delivers almost nothing"
           description: "More workers will not help. For the cause, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
+
+      - alert: FanfoldQueueStuck
+        expr: max by (job, namespace, group, topic) (fanfold_group_warning{job="fanfold", source=~"stuck|push"}) > 0
+        for: 3m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Queue {{ $labels.topic }} has stopped finishing jobs"
+          description: "For the cause, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
+
+      - alert: FanfoldJobsFailing
+        expr: max by (job, namespace, group, topic) (fanfold_group_warning{job="fanfold", source="failing"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Most jobs of queue {{ $labels.topic }} fail and wait for a retry"
+          description: "For the details, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
+
+      # The warning lasts for 10 minutes after the last job has died.
+      - alert: FanfoldNewDeadLetters
+        expr: max by (job, namespace, group, topic) (fanfold_group_warning{job="fanfold", source=~"dead_jobs|dead_letters"}) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Jobs of queue {{ $labels.topic }} have died"
+          description: "For their errors, run: fanfold queue peek {{ $labels.topic }} --group {{ $labels.group }} --state dead"
 
       - alert: FanfoldTooManyConsumers
         expr: max by (job, namespace, group) (fanfold_group_state{job="fanfold", state="idle"}) > 0

@@ -35,6 +35,8 @@ func (e *endpoint) status() queuewire.PushStatus {
 		s.Problem = fmt.Sprintf("the endpoint is unavailable (%s), so the jobs wait; the next attempt is in %v, or now with: fanfold queue resume %s", failure, next, e.Queue.Args())
 	case f.Alone:
 		s.Problem = fmt.Sprintf("only job %s can be tried, and it keeps failing (%s); the next attempt is in %v. If the job is the cause, cancel it", job, failure, next)
+	case f.Silent > 0 && f.Silent >= hangsAfter(f.Longest, e.Timeout()):
+		s.Problem = fmt.Sprintf("all slots have open requests, and the endpoint has not responded for %v; check whether its handler hangs, and lower --push-timeout", f.Silent.Round(time.Second))
 	case f.Silent > 0:
 		s.Notice = fmt.Sprintf("all slots have open requests, and none has ended for %v, so the other jobs wait; if the endpoint hangs, lower --push-timeout", f.Silent.Round(time.Second))
 	case f.Hanging > 0:
@@ -43,6 +45,15 @@ func (e *endpoint) status() queuewire.PushStatus {
 		s.Notice = fmt.Sprintf("%s will be posted again; the last one to fail was %s (%s)", units.Plural(int64(f.Jobs), "job"), job, failure)
 	}
 	return s
+}
+
+// hangsAfter returns how long all slots must be silent before that is a problem. longest is the endpoint's slowest
+// response, or 0. Until the first response, only a raised timeout shows that the jobs are slow.
+func hangsAfter(longest, timeout time.Duration) time.Duration {
+	if longest == 0 && timeout > queueapi.DefaultPushTimeout {
+		return timeout
+	}
+	return max(time.Minute, 3*longest)
 }
 
 // resetIfEmpty clears the failure status once the queue is empty, because the failing jobs were then cancelled or

@@ -30,6 +30,8 @@ type Advice struct {
 	Text string `json:"advice"`
 	// Stalls lists the group's stalled queues, whatever its State.
 	Stalls []queuewire.Stall `json:"stalls,omitempty"`
+	// Stuck lists the group's queues that have stopped without being stalled, whatever its State.
+	Stuck []queuewire.Standstill `json:"stuck,omitempty"`
 
 	Arriving  float64 `json:"arriving_per_second"`
 	Processed float64 `json:"processed_per_second"`
@@ -125,6 +127,8 @@ type Sample struct {
 	StuckPartition string
 	// Stalls lists the stalled queues of a share group.
 	Stalls []queuewire.Stall
+	// Queues is as in Reading.
+	Queues []QueueReading
 	// WorkersIdle is set if a worker has waited for jobs since the previous sample, so that more would not help.
 	WorkersIdle bool
 	// Missing says which data could not be collected. If it is set, only Consumers is valid.

@@ -11,7 +11,7 @@
 //
 //	consumers = (rate + backlog ÷ time to drain it) × processing time ÷ what a consumer works on at once
 //
-// The Meter also detects stalled queues from their symptoms (stall.go).
+// The Meter also detects stalled queues from their symptoms (stall.go), and the Tracker those that are stuck (stuck.go).
 //
 // docs/guides/scaling.md explains the rest to users.
 package advice

@@ -106,7 +106,7 @@ type progress struct {
 func (m *Meter) Read(r *Reading) Sample {
 	s := Sample{
 		At: r.At, Consumers: r.Consumers, Limits: r.Limits, Paused: r.Paused, DeadLetters: r.DeadLetters,
-		Drain: r.Drain, Missing: r.Missing, Uncounted: r.Uncounted, AtSource: r.AtSource,
+		Drain: r.Drain, Missing: r.Missing, Uncounted: r.Uncounted, AtSource: r.AtSource, Queues: r.Queues,
 	}
 	m.countWorkers(r, &s)
 	if r.Missing != "" {

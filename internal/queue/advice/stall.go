@@ -40,6 +40,10 @@ type QueueReading struct {
 	Topic string
 	Flows []share.Flow              // of its partitions, since the previous reading
 	Waits map[int32]queuewire.Waits // by node
+	// Locked is how many of its jobs workers hold.
+	Locked int64
+	// JobTime is how long its settings expect a job to run: the visibility timeout, or a longer maximum running time.
+	JobTime time.Duration
 	// OthersUnread says that the group has queues without a reading, such as paused ones. Their jobs may use its limits.
 	OthersUnread bool
 }

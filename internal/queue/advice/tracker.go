@@ -51,6 +51,7 @@ type Tracker struct {
 	behind    time.Time // when all consumers were last busy and more records waited
 	timedOut  time.Time // when a lock last ran out
 	still     standstill
+	stuck     stuckQueues
 	now, next verdict
 }
 
@@ -109,6 +110,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	t.noteHanging(&a, &s)
 	limitUnwanted(&a, &s)
 	t.judge(&a, &s)
+	a.Stuck = t.findStuck(&s)
 	a.Text = sentence(&a, t.next.state)
 	return a
 }

@@ -163,7 +163,9 @@ func (a *Adviser) Look() {
 	r.askRegister(uses)
 	a.withJobs = map[string]bool{}
 	for q, report := range r.queues {
-		if report.Ready+report.Locked+report.Delayed+report.Blocked > 0 || report.Leasing {
+		// Dead letters that merely wait must not displace working queues from the groups that are advised.
+		waiting := report.Ready+report.Delayed+report.Blocked > 0 && !catalog.KeepsFailedJobs(r.image, q.Group)
+		if waiting || report.Locked > 0 || report.Leasing {
 			a.withJobs[q.Group] = true
 		}
 	}
@@ -358,10 +360,11 @@ func (r *adviceRound) advise(u *group.Usage) {
 	now := g.tracker.Add(sample)
 	now.Group, now.Type, now.Topics = u.ID, u.Kind, topics
 	r.mu.Lock()
-	before := g.now.Stalls
+	before := g.now
 	g.now = now
 	r.mu.Unlock()
-	r.logStalls(u.ID, before, now.Stalls)
+	r.logStalls(u.ID, before.Stalls, now.Stalls)
+	r.logStuck(u.ID, before.Stuck, now.Stuck)
 }
 
 func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backlog) advice.PartitionReading {

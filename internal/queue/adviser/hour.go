@@ -90,7 +90,7 @@ const (
 	askAdvice
 )
 
-// onlyStalled may follow askAdvice, to ask only for the groups with a stalled queue. Older nodes ignore it.
+// onlyStalled may follow askAdvice, to ask only for the groups with a stalled or stuck queue. Older nodes ignore it.
 const onlyStalled = 1
 
 // figuresHere returns []hour.Point or []advice.Advice.

@@ -15,8 +15,10 @@ import (
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // stallsWait is how long Stalls waits for other nodes. It is short, because `queue list` waits for it.
@@ -33,7 +35,13 @@ func (r *adviceRound) queueReadings(u *group.Usage) (readings []advice.QueueRead
 		for _, n := range r.image.Nodes() {
 			if report := r.queues[queueOfNode{q, n.ID}]; report != nil {
 				reading.Flows = append(reading.Flows, report.Flows...)
+				reading.Locked += report.Locked
 			}
+		}
+		if reading.Locked > 0 {
+			name := queuewire.Queue{Topic: t.Name, Group: u.ID}
+			c := &r.service.Effective(name, catalog.Configs(r.image, name)).Share
+			reading.JobTime = units.Millis(max(int64(c.LockMillis), c.MaxRunningMillis))
 		}
 		readings = append(readings, reading)
 	}
@@ -65,12 +73,12 @@ func (a *Adviser) logStalls(group string, before, now []queuewire.Stall) {
 	}
 }
 
-// stalled returns the advice for the groups of this node that have a stalled queue.
+// stalled returns the advice for the groups of this node that have a stalled or stuck queue.
 func (a *Adviser) stalled() (stalled []advice.Advice) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, g := range a.mu.groups {
-		if len(g.now.Stalls) > 0 {
+		if len(g.now.Stalls)+len(g.now.Stuck) > 0 {
 			stalled = append(stalled, g.now)
 		}
 	}

@@ -22,6 +22,15 @@ func (s *Stall) String() string {
 	return s.Reason + ", because " + s.Cause
 }
 
+// Standstill describes a queue that is stuck: it has jobs and workers, but no job has finished for an unusually long
+// time. Unlike a Stall, it needs no idle worker. Users get it as JSON.
+type Standstill struct {
+	Topic  string    `json:"topic"`
+	Since  time.Time `json:"since"`
+	Reason string    `json:"reason"`
+	Remedy string    `json:"remedy"`
+}
+
 // The cause and the remedy for workers that wait for a node's memory budget.
 const (
 	MemoryCause  = "workers are waiting for memory"

@@ -14,6 +14,8 @@ type Flow struct {
 	Delivered int64 `json:",omitzero"`
 	// AtLimit is set if a worker was refused because the queue's rate or concurrency was used up.
 	AtLimit bool `json:",omitzero"`
+	// AtLockLimit is set if records are ready at the end of the period, and no more may be locked.
+	AtLockLimit bool `json:",omitzero"`
 	// HasRate is set if the queue or its keys have a rate limit.
 	HasRate bool `json:",omitzero"`
 	// FetchSeconds is the total time for which Kafka share fetches have waited for this partition.

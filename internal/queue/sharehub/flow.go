@@ -73,12 +73,14 @@ func (p *Partition) takeFlow(ready, unread int64) share.Flow {
 	if ready > 0 && cause == "" && limits.Key.On() {
 		startable = min(ready, p.startableKeys())
 	}
-	startable = min(startable, int64(p.mu.config.MaxAcquired)-p.mu.share.Count(share.Acquired))
+	freeLocks := int64(p.mu.config.MaxAcquired) - p.mu.share.Count(share.Acquired)
+	startable = min(startable, freeLocks)
 	flow := share.Flow{
 		Ready:        max(0, min(m.ready-m.removed, ready)),
 		Allowed:      max(0, min(m.startable-m.removed-m.keysRefused, startable)),
 		Delivered:    max(0, m.delivered),
 		AtLimit:      m.atLimit || p.queueLimited(),
+		AtLockLimit:  ready > 0 && freeLocks <= 0,
 		HasRate:      limits.Queue.Rate > 0 || limits.Key.Rate > 0,
 		FetchSeconds: m.fetchWait.Seconds(),
 		FailedTakes:  m.failedTakes,

@@ -193,7 +193,7 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 		}
 	}
 	if s.Busy != nil {
-		if flow := p.takeFlow(c.Ready, c.Unread); flow.Ready > 0 || flow.AtLimit || flow.FetchSeconds > 0 {
+		if flow := p.takeFlow(c.Ready, c.Unread); flow.Ready > 0 || flow.AtLimit || flow.AtLockLimit || flow.FetchSeconds > 0 {
 			s.Flows = append(s.Flows, flow)
 		}
 		s.Renewed += p.mu.share.Renewed()

@@ -24,6 +24,8 @@ const (
 	maxTrackedJobs = 10_000
 	// skipBytes makes a large job count as several when it is skipped, because the queue has to read it.
 	skipBytes = 10_000
+	// longestKept is how long one slow response shows that the endpoint's jobs can be slow.
+	longestKept = 24 * time.Hour
 	// forgetAfter is when a failed job that has not come back is assumed to be cancelled or a dead letter.
 	forgetAfter = 2 * time.Hour
 )
@@ -159,6 +161,9 @@ type Flow struct {
 	// lastEnd is when a request last ended, or when one began while none was open.
 	lastEnd time.Time
 	tally   tally
+	// longest is the duration of the slowest recent request that got a response, and longestAt is when that ended.
+	longest   time.Duration
+	longestAt time.Time
 	// withheld is the number of slots by which failures have shrunk the window.
 	withheld int
 	// succeeded is the latest start of a successful request.

@@ -85,6 +85,10 @@ func (f *Flow) answered(now time.Time, r *Request, kind Kind) {
 	k.failing = false
 	k.timedOut = false
 	k.took = now.Sub(r.at)
+	if k.took >= f.longest || now.Sub(f.longestAt) > longestKept {
+		f.longest = max(k.took, time.Nanosecond)
+		f.longestAt = now
+	}
 	if kind == Succeeded {
 		// Record when the successful request began, not when it ended, because a server that is shutting down still
 		// finishes older requests.

@@ -17,6 +17,8 @@ type Status struct {
 
 	// Silent is how long all slots have been busy without a response. It is 0 until that reaches maxPause.
 	Silent time.Duration
+	// Longest is the duration of the slowest recent request that got a response. It is 0 before the first response.
+	Longest time.Duration
 	// Hanging counts the open requests of keys whose other jobs are being skipped.
 	Hanging int
 	// Jobs counts the jobs that are waiting after a failure.
@@ -30,6 +32,7 @@ func (f *Flow) Status(now time.Time) (s Status) {
 	if f.open == 0 && now.Sub(f.lastDue) > maxPause && now.Sub(f.nextProbe) > maxPause {
 		return Status{Idle: true}
 	}
+	s.Longest = f.longest
 	s.Job = f.lastFailed
 	s.Since = f.streak.began
 	s.Next = f.lastDue

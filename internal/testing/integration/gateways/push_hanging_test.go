@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // hangUnlessGood responds only to the jobs whose value is "good".
@@ -114,4 +117,40 @@ func TestHangingKeyLeavesTheLastSlotAfterARestart(t *testing.T) {
 			t.Errorf("%d of 5 good jobs were posted", good)
 		}
 	})
+}
+
+func TestSilentEndpointIsAFindingUnlessItsJobsAreSlow(t *testing.T) {
+	for name, c := range map[string]struct {
+		settings string
+		first    time.Duration // how long the first job takes; 0: it hangs too
+		reported bool
+	}{
+		"it never responded":    {"", 0, true},
+		"it was fast":           {`,"push_timeout":"1h"`, time.Second, true},
+		"it was slow":           {"", 50 * time.Second, false},
+		"it has a long timeout": {`,"push_timeout":"1h"`, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPush(t, 1, `,"concurrency":2`+c.settings, func(r *pushRig) {
+				reported := func() bool {
+					return slices.ContainsFunc(r.Node(1).Local().Findings().Check(), func(f finding.Finding) bool { return f.Source == finding.Push })
+				}
+				r.serve(func(q pushed, h http.Header) int {
+					wait.For(q.Context(), c.first)
+					return hangUnlessGood(q, h)
+				})
+				if c.first > 0 {
+					r.publish("good")
+					r.Pass(time.Minute)
+				}
+				r.publish("one", "two", "three")
+				r.Pass(50 * time.Second)
+				early := reported()
+				r.Pass(20 * time.Second)
+				if early || reported() != c.reported {
+					t.Errorf("reported after 50 s: %t, and after 70 s: %t; the push is %+v", early, reported(), r.describe().Push)
+				}
+			})
+		})
+	}
 }

@@ -1,0 +1,33 @@
+package adviser
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// StuckFindings reports the stuck queues of the groups that this node coordinates.
+func (a *Adviser) StuckFindings() (found []finding.Finding) {
+	for _, g := range a.stalled() {
+		for _, s := range g.Stuck {
+			q := queuewire.Queue{Topic: s.Topic, Group: g.Group}
+			found = append(found, finding.Finding{
+				Severity: finding.Warning, Topic: q.Topic, Group: q.Group,
+				What: fmt.Sprintf("%s is stuck: %s", q, s.Reason),
+				Fix:  s.Remedy,
+			})
+		}
+	}
+	return found
+}
+
+// logStuck logs the queues of a group that have become stuck.
+func (a *Adviser) logStuck(group string, before, now []queuewire.Standstill) {
+	for _, s := range now {
+		if !slices.ContainsFunc(before, func(known queuewire.Standstill) bool { return known.Topic == s.Topic }) {
+			a.host.Log.Warn("a queue is stuck", "topic", s.Topic, "group", group, "cause", s.Reason, "remedy", s.Remedy)
+		}
+	}
+}

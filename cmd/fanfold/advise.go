@@ -214,6 +214,9 @@ func writeNumbers(out io.Writer, g *advice.Advice) {
 	if g.Delayed > 0 {
 		line("delayed", "%s", units.FormatCount(g.Delayed))
 	}
+	if g.Retrying > 0 {
+		line("retrying", "%s", units.FormatCount(g.Retrying))
+	}
 	if g.Blocked > 0 {
 		line("blocked", "%s", units.FormatCount(g.Blocked))
 	}

@@ -27,7 +27,7 @@ func metricsAt(t *testing.T, url string) map[string]bool {
 	return there
 }
 
-// metricsInACluster also has those with a series for each peer.
+// metricsInACluster also has those with a series for each peer or certificate.
 func metricsInACluster(t *testing.T) map[string]bool {
 	t.Helper()
 	address, err := proctest.FreeAddress()
@@ -35,7 +35,11 @@ func metricsInACluster(t *testing.T) map[string]bool {
 		t.Fatal(err)
 	}
 	f := newFleet(t, 3)
-	f.node(1).args = append(f.node(1).args, "--http-listen", address)
+	dir := t.TempDir()
+	succeed(t, "", "cluster", "init-tls", dir, "--nodes", "1")
+	f.node(1).args = append(f.node(1).args, "--http-listen", address, "--sqs=127.0.0.1:0",
+		"--set", "sqs.ssl.keystore.location="+filepath.Join(dir, "node-1", "tls.crt"),
+		"--set", "sqs.ssl.key.location="+filepath.Join(dir, "node-1", "tls.key"))
 	f.start()
 	return metricsAt(t, "http://"+address+"/metrics")
 }
@@ -56,12 +60,14 @@ func TestAlertRulesNameMetricsThatExist(t *testing.T) {
 	succeed(t, "a\n", "produce", "jobs")
 	succeed(t, "", "queue", "work", "jobs", "--exec", "true", "-n", "1")
 	succeed(t, "", "queue", "create", "pushed", "--push", "http://"+address) // it gets no job
+	succeed(t, "", "queue", "create", "dying", "--ttl", "1s")
+	succeed(t, "a\n", "produce", "dying")
 	mirror := mirrorwire.Call{Follow: []mirrorwire.Follow{{Topic: "copy", Starts: []int64{0}}}}
 	if _, err := mirror.Ask(t.Context(), s.client()); err != nil {
 		t.Fatal(err)
 	}
 	there := map[string]bool{}
-	for began := time.Now(); (!there["fanfold_group_processing_seconds"] || !there["fanfold_push_endpoint_down_seconds"]) && time.Since(began) < readyWithin; pause(t.Context(), 200*time.Millisecond) {
+	for began := time.Now(); (!there["fanfold_group_processing_seconds"] || !there["fanfold_group_warning"] || !there["fanfold_push_endpoint_down_seconds"]) && time.Since(began) < readyWithin; pause(t.Context(), 200*time.Millisecond) {
 		there = metricsAt(t, "http://"+address+"/metrics") // groups are looked at now and then
 	}
 	maps.Copy(there, metricsInACluster(t))

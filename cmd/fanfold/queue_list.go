@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -23,8 +24,14 @@ func newQueueList(a *app) *cobra.Command {
 the age of the oldest unfinished job. "fanfold queue describe --help" explains
 these states. RETRYING is the part of DELAYED that waits for a retry.
 
-The status is "stalled" if jobs are ready and workers are idle, but almost
-nothing is delivered; "queue describe" then gives the details.
+DEAD is the number of the queue's dead letters. If the status is not "ok",
+"queue describe" gives the details. These statuses need attention:
+
+  failing     most jobs fail, and wait for a retry
+  jobs dying  a job has died in the last 10 minutes
+  dead jobs   the queue has older dead letters
+  stuck       no job has finished for an unusually long time
+  stalled     jobs are ready and workers are idle, but few are delivered
 
 PATTERN filters by name: * matches any text, ? matches one character, and [a-c]
 matches one character in a range.`,
@@ -45,6 +52,7 @@ matches one character in a range.`,
 			if err != nil {
 				return err
 			}
+			jobs.CountDead(ctx, c.Cluster(), queues)
 			queues = slices.DeleteFunc(queues, func(s admin.QueueState) bool {
 				name, ok := catalog.ParseName(s.Topic)
 				return !admin.Matches(pattern, s.Topic) && (!ok || !admin.Matches(pattern, name.Name))
@@ -59,14 +67,14 @@ matches one character in a range.`,
 }
 
 func (a *app) writeQueues(queues []admin.QueueState) error {
-	columns := []table.Column{table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Right("RETRYING"), table.Left("STATUS")}
+	columns := []table.Column{table.Left("QUEUE"), table.Left("GROUP"), table.Right("READY"), table.Right("LOCKED"), table.Right("DELAYED"), table.Right("BLOCKED"), table.Right("OLDEST"), table.Right("RETRYING"), table.Right("DEAD"), table.Left("STATUS")}
 	if slices.ContainsFunc(queues, func(s admin.QueueState) bool { return amqpName(s.Topic) != "-" }) {
 		columns = append(columns, table.Left("NAME IN AMQP"))
 	}
 	t := a.newTable(columns...)
 	for i := range queues {
 		s := &queues[i]
-		row := []any{s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), orDash(s.Retrying), s.Status(), amqpName(s.Topic)}
+		row := []any{s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), orDash(s.Retrying), orDash(s.Dead), s.Status(), amqpName(s.Topic)}
 		t.Row(row[:len(columns)]...)
 	}
 	return t.Write(a.stdout)

@@ -110,3 +110,20 @@ func TestQueueSaysWhyItStandsStill(t *testing.T) {
 	succeed(t, "job\n", "produce", "lax", "-H", "fanfold.deliver.after=soon")
 	says("lax", "not delivered as its producer asked")
 }
+
+func TestQueueListShowsDeadLetters(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.start()
+	useBrokers(t, s.address)
+	succeed(t, "", "queue", "create", "mail")
+	succeed(t, "a\nb\n", "produce", "mail")
+	fanfold(t, "", "queue", "work", "mail", "--exec", "false", "--on-failure", "reject", "-n", "2")
+	awaitQueue(t, "two dead letters", func(q admin.QueueState) bool { return *q.Dead == 2 && *q.Dying == 0 }, "mail")
+	want(t, succeed(t, "", "queue", "list", "mail"), "DEAD  STATUS", " 2  jobs dying")
+	want(t, succeed(t, "", "cluster", "status"), `jobs of queue "mail" have died`)
+
+	s.stop()
+	s.start()
+	want(t, succeed(t, "", "queue", "list", "mail", "-b", s.address), " 2  dead jobs")
+}

@@ -45,6 +45,8 @@ const (
 	DeadLetters = "dead_letters"
 	Stall       = "stall"
 	Stuck       = "stuck"
+	Failing     = "failing"
+	DeadJobs    = "dead_jobs"
 )
 
 // Finding is something that an operator should know, with its remedy.

@@ -212,7 +212,8 @@ type listed struct {
 	Warning  string `json:"warning,omitempty"`
 	NoTopic  bool   `json:"without_topic,omitempty"`
 
-	Stall *queuewire.Stall `json:"stall,omitempty"`
+	Stall *queuewire.Stall      `json:"stall,omitempty"`
+	Stuck *queuewire.Standstill `json:"stuck,omitempty"`
 }
 
 // list names the end of a page by its last queue: topic/group in base64url.
@@ -233,7 +234,7 @@ func (r *request) list() error {
 	}{Queues: make([]listed, len(queues))}
 	for i := range queues {
 		q := &queues[i]
-		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Retrying, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall}
+		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Retrying, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall, q.Stuck}
 		for _, p := range q.Partitions {
 			if p.Note != "" {
 				page.Queues[i].Warning = p.NotCounted()

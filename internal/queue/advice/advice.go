@@ -41,6 +41,8 @@ type Advice struct {
 	Blocked   int64   `json:"blocked"`           // behind a record with their key, or behind an open transaction
 	Limited   int64   `json:"limited,omitempty"` // they wait for a limit of rate or concurrency, and are not in Waiting
 	Oldest    float64 `json:"oldest_seconds"`    // age of the oldest record that is not finished
+	// Retrying is the part of Delayed that waits for a retry.
+	Retrying int64 `json:"retrying,omitempty"`
 	// Prefetched is the part of Waiting that workers hold and have not started. It is an estimate.
 	Prefetched int64 `json:"prefetched,omitempty"`
 
@@ -93,6 +95,8 @@ type Sample struct {
 	Ready    int64 // records that wait for a consumer
 	Locked   int64 // records that consumers hold
 	Delayed  int64 // records that wait for their delay or backoff
+	Retrying int64 // the part of Delayed that waits for a retry
+	Recent   queuewire.Recent
 	Blocked  int64 // records behind another with their key, or behind an open transaction
 	Limited  int64 // records that wait for a limit of rate or concurrency
 	Renewed  int64 // the part of Locked whose locks were renewed

@@ -56,6 +56,9 @@ type LeaderReading struct {
 	Oldest                 time.Time
 	Busy                   []uint64 // the members that have records, as hashes of their ids
 
+	Retrying int64            `json:",omitzero"` // the part of Delayed that waits for a retry
+	Recent   queuewire.Recent `json:",omitzero"`
+
 	// Workers without a connection are no members of the group. Leases is how many of their takes hold
 	// jobs, and Leasing says that one has asked for jobs lately.
 	Leases  int
@@ -212,6 +215,8 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		s.Limited += l.Limited
 		s.Locked += l.Locked
 		s.Delayed += l.Delayed
+		s.Retrying += l.Retrying
+		s.Recent.Include(l.Recent)
 		s.Blocked += l.Blocked
 		s.Renewed += l.Renewed
 		unread += min(l.Unread, l.Ready-l.Limited)

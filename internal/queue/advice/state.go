@@ -64,7 +64,7 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	case s.Paused && s.Locked+s.prefetched > 0:
 		return Paused, fmt.Sprintf("the queue is paused, but consumers still have %s", units.Plural(s.Locked+s.prefetched, "record"))
 	case s.Paused:
-		return Paused, fmt.Sprintf("the queue is paused, and %s", waits(s.Ready))
+		return Paused, fmt.Sprintf("the queue is paused, and %s", waits(s.Ready+s.Retrying))
 	case still >= stuckFor && len(s.Stalls) > 0: // users' alerts rely on this state
 		return Stuck, describeStall(&s.Stalls[0])
 	case len(s.Stalls) > 0:
@@ -77,6 +77,8 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Stuck, t.standing(s, still)
 	case s.StuckPartition != "":
 		return Poison, s.StuckPartition
+	case s.Missing == "" && s.Recent.MostlyFails(s.Retrying):
+		return Poison, "most attempts fail, and " + waits(s.Retrying) + " for a retry"
 	case minutes.failed >= manyFailures && minutes.failed >= failureShare*minutes.ended && t.history.failing(failureMinutes) > failureMinutes/2:
 		return Poison, fmt.Sprintf("%.0f of the last %.0f deliveries failed", minutes.failed, minutes.ended)
 	case s.At.Sub(t.began) < watchFor:
@@ -94,7 +96,7 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	case s.Limited > s.Ready:
 		return OK, waits(s.Limited) + " for a limit of rate or concurrency"
 	case a.Needed < s.Consumers && s.At.Sub(t.behind) >= emptyFor:
-		if s.Blocked > 0 {
+		if s.Blocked+s.Retrying > 0 {
 			return Idle, fmt.Sprintf("no record has had to wait for a consumer for %s", age(s.At.Sub(t.behind)))
 		}
 		return Idle, fmt.Sprintf("nothing has had to wait for %s", age(s.At.Sub(t.behind)))
@@ -104,6 +106,8 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return OK, t.slow(s)
 	case a.Needed > s.Consumers && s.Consumers > 0:
 		return OK, t.stillMore(a, s)
+	case s.Ready+s.Locked == 0 && s.Retrying > 0:
+		return OK, comes(a.Arriving) + ", and " + waits(s.Retrying) + " for a retry"
 	case s.Ready+s.Locked == 0 && a.Arriving == 0:
 		return OK, "nothing comes, and nothing waits"
 	case s.AutoAck > 0: // nothing shows whether they keep up
@@ -135,7 +139,7 @@ func (t *Tracker) stillMore(a *Advice, s *Sample) string {
 	if t.pace > 0 && a.Arriving*t.pace*headroom > float64(s.Consumers) {
 		return fmt.Sprintf("%s, and %s can do %s", comes(a.Arriving), consumers(s.Consumers), often(float64(s.Consumers)/t.pace))
 	}
-	return "nothing waits at the moment, but so many were needed a short time ago"
+	return "no record waits for a consumer at the moment, but so many were needed a short time ago"
 }
 
 // slow describes a backlog behind slow records.

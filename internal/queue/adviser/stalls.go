@@ -21,7 +21,7 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// stallsWait is how long Stalls waits for other nodes. It is short, because `queue list` waits for it.
+// stallsWait is how long Stops waits for other nodes. It is short, because `queue list` waits for it.
 const stallsWait = time.Second
 
 // queueReadings returns the facts for stall detection about the queues of a share group.
@@ -100,21 +100,30 @@ func (a *Adviser) Findings() (found []finding.Finding) {
 	return found
 }
 
-// Stalls returns the stalled queues that the coordinators of some groups know of. That may include queues
+// Stop says how a queue has stopped. At most one of its fields is set.
+type Stop struct {
+	Stall *queuewire.Stall
+	Stuck *queuewire.Standstill
+}
+
+// Stops returns the stalled and stuck queues that the coordinators of some groups know of. That may include queues
 // of other groups. It leaves out coordinators that do not respond.
-func (a *Adviser) Stalls(ctx context.Context, groups []string) map[queuewire.Queue]*queuewire.Stall {
-	stalls := map[queuewire.Queue]*queuewire.Stall{}
+func (a *Adviser) Stops(ctx context.Context, groups []string) map[queuewire.Queue]Stop {
+	stops := map[queuewire.Queue]Stop{}
 	add := func(all []advice.Advice) {
 		for i := range all {
 			for _, s := range all[i].Stalls {
-				stalls[queuewire.Queue{Topic: s.Topic, Group: all[i].Group}] = &s
+				stops[queuewire.Queue{Topic: s.Topic, Group: all[i].Group}] = Stop{Stall: &s}
+			}
+			for _, s := range all[i].Stuck {
+				stops[queuewire.Queue{Topic: s.Topic, Group: all[i].Group}] = Stop{Stuck: &s}
 			}
 		}
 	}
 	add(a.stalled())
 	t := a.node.Image().Topic(coordinators.OffsetsTopic)
 	if t == nil || len(t.Partitions) == 0 {
-		return stalls
+		return stops
 	}
 	others := map[int32]bool{}
 	for _, id := range groups {
@@ -131,5 +140,5 @@ func (a *Adviser) Stalls(ctx context.Context, groups []string) map[queuewire.Que
 			add(all)
 		}
 	})
-	return stalls
+	return stops
 }

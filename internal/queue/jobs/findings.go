@@ -54,6 +54,8 @@ const (
 	KeyOrder    Kind = "order by key"
 
 	DeadJobs Kind = "dead jobs"
+	// JobsDying means that a job has died recently, whether or not its dead letter still exists.
+	JobsDying Kind = "jobs dying"
 	// HoldsDead means that the queue's ready jobs are the dead letters of other queues.
 	HoldsDead        Kind = "holds dead jobs"
 	DeadUnread       Kind = "dead letters not read"
@@ -68,7 +70,7 @@ const (
 	KeptOnDisk  Kind = "finished jobs kept"
 	BackoffCut  Kind = "backoff cut"
 
-	// These come from the advice for a group.
+	// These come from the advice for a group. A queue can also be Stuck or Failing by itself.
 	Stuck         Kind = "stuck"
 	Failing       Kind = "failing"
 	FallingBehind Kind = "falling behind"
@@ -104,7 +106,7 @@ func (f Finding) rank() int {
 		return 1
 	case f.Kind == FallingBehind, f.Kind == OldRecords, f.Kind == LockLimit:
 		return 2
-	case f.Kind == DeadJobs, f.Kind == HoldsDead:
+	case f.Kind == DeadJobs, f.Kind == HoldsDead, f.Kind == JobsDying:
 		return 3
 	case f.Grave:
 		return 0
@@ -115,10 +117,10 @@ func (f Finding) rank() int {
 // groupKinds has the states of the advice that are findings.
 var groupKinds = map[advice.State]Kind{advice.Stuck: Stuck, advice.Poison: Failing, advice.Growing: FallingBehind, advice.Old: OldRecords, advice.Nobody: NoConsumers}
 
-// GroupFinding returns what the advice says is wrong with a group. a may be nil. A stall is a finding
-// of its queue instead.
+// GroupFinding returns what the advice says is wrong with a group. a may be nil. Being stalled or stuck
+// is a finding of each queue of a share group instead.
 func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
-	if a == nil || groupKinds[a.State] == "" || len(a.Stalls) > 0 {
+	if a == nil || groupKinds[a.State] == "" || len(a.Stalls)+len(a.Stuck) > 0 || a.State == advice.Stuck && a.Type == "share" {
 		return f, false
 	}
 	f = Finding{Kind: groupKinds[a.State], What: a.Reason, Grave: a.State == advice.Stuck || a.State == advice.Poison}
@@ -146,6 +148,7 @@ func (s *QueueState) collectFindings(now time.Time) {
 		return // nothing else is in the way yet
 	}
 	s.Findings = append(s.Findings, s.stallFindings(now)...)
+	s.Findings = append(s.Findings, s.workFindings()...)
 	s.examineWorkers(now)
 	s.Findings = append(s.Findings, s.cutOffFindings()...)
 	s.examineJoining()
@@ -175,6 +178,26 @@ func (s *QueueState) stallFindings(now time.Time) (found []Finding) {
 	}
 	return found
 }
+
+// workFindings reports workers that finish no jobs, or fail most of them.
+func (s *QueueState) workFindings() (found []Finding) {
+	if s.IsFailing() {
+		what := fmt.Sprintf("most of its jobs fail, and %s are waiting for a retry", units.FormatCount(count(s.Retrying)))
+		found = append(found, Finding{Kind: Failing, What: what, Grave: true})
+	}
+	if s.Stuck != nil {
+		found = append(found, Finding{Kind: Stuck, What: "it is stuck: " + s.Stuck.Reason, Grave: true, Told: s.Stuck.Remedy})
+	}
+	return found
+}
+
+// IsFailing reports whether most of the queue's jobs fail and wait for a retry.
+func (s *QueueState) IsFailing() bool {
+	return !s.Paused && !s.Mirror && s.recent.MostlyFails(count(s.Retrying))
+}
+
+// jobsDying is for a queue without visible dead letters. They may have been routed elsewhere, consumed or dropped.
+var jobsDying = Finding{Kind: JobsDying, Grave: true, What: fmt.Sprintf("jobs have died in the last %.0f minutes", queuewire.DyingFor.Minutes())}
 
 func (s *QueueState) examineWorkers(now time.Time) {
 	switch {
@@ -288,6 +311,8 @@ func (s *QueueState) examineDeadLetters() {
 	}
 	if count(s.Dead) > 0 {
 		s.add(DeadJobs, "there are dead letters")
+	} else if s.recent.Died {
+		s.Findings = append(s.Findings, jobsDying)
 	}
 	if s.deadUnread > 0 {
 		s.add(DeadUnread, "%s of %s were not read, because they are too many or cannot be read: if other queues use that topic too, some may be theirs", units.Plural(s.deadUnread, "dead letter"), s.DeadTopic)
@@ -311,7 +336,7 @@ func (s *QueueState) atLockLimit() (partitions []int32) {
 // Status is a queue's state in a few words.
 func (s *QueueState) Status() string {
 	var parts []string
-	for _, f := range s.stallFindings(time.Time{}) { // a label has no age
+	for _, f := range slices.Concat(s.stallFindings(time.Time{}), s.workFindings()) { // a label has no age
 		parts = append(parts, f.Label())
 	}
 	if s.NoTopic {
@@ -332,6 +357,11 @@ func (s *QueueState) Status() string {
 		parts = append(parts, string(OnMirror))
 	} else if s.waitsForWorkers() {
 		parts = append(parts, "no workers")
+	}
+	if s.recent.Died {
+		parts = append(parts, string(JobsDying))
+	} else if count(s.Dead) > 0 {
+		parts = append(parts, string(DeadJobs))
 	}
 	if s.Dying != nil && *s.Dying > 0 {
 		parts = append(parts, "dead letters wait")

@@ -65,6 +65,8 @@ type QueueState struct {
 	Push *queuewire.PushStatus `json:"push,omitempty"`
 	// Stall is set while the queue has ready jobs and idle workers, but delivers far fewer jobs than its limits allow.
 	Stall *queuewire.Stall `json:"stall,omitempty"`
+	// Stuck is set while the queue has jobs and workers, but has finished no job for an unusually long time.
+	Stuck *queuewire.Standstill `json:"stuck,omitempty"`
 
 	// Findings lists what is holding up the queue's jobs.
 	Findings []Finding `json:"-"`
@@ -77,6 +79,8 @@ type QueueState struct {
 	// OfDead is true if this queue holds the dead letters of another queue.
 	OfDead bool `json:"-"`
 
+	// recent summarizes the last attempts in all partitions.
+	recent queuewire.Recent
 	// memoryWaits counts the idle workers that wait for their node's memory budget.
 	memoryWaits int
 	// deadMissing is true if the dead-letter topic does not exist.
@@ -142,6 +146,7 @@ func StateOf(d *queuewire.Described) (*QueueState, error) {
 			return nil, fmt.Errorf("look at %s: %w", d.Queue, err)
 		case v != nil:
 			s.Partitions[i].setView(v)
+			s.recent.Include(v.Recent)
 		case told.Failure != nil:
 			s.Partitions[i].Note = ProtocolText(told.Failure, told.Failure.Text)
 		}
@@ -149,6 +154,9 @@ func StateOf(d *queuewire.Described) (*QueueState, error) {
 	s.Sum()
 	if !s.Paused && (s.Ready == nil || *s.Ready > 0) { // these are newer than the coordinator's verdict
 		s.Stall = d.Stall
+	}
+	if !s.Paused && (s.Ready == nil || *s.Ready+count(s.Locked) > 0) {
+		s.Stuck = d.Stuck
 	}
 	return s, nil
 }

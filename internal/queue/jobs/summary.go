@@ -66,6 +66,11 @@ func Summarize(ctx context.Context, c Cluster, queues []QueueState, active map[s
 	return summaries
 }
 
+// CountDead sets DeadTopic and Dead in a list of all queues. Dead stays nil if the list lacks the dead-letter queue.
+func CountDead(ctx context.Context, c Cluster, queues []QueueState) {
+	Summarize(ctx, c, queues, nil) // the summaries point into queues
+}
+
 // splitSharedDead counts dead letters per queue where queues share a dead-letter topic. The console polls every few
 // seconds, so the limits are lower than MostCounted and apply to all topics combined.
 func splitSharedDead(ctx context.Context, c Cluster, summaries []QueueSummary) {
@@ -98,6 +103,7 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 		add(Unavailable, true, "partition %d: %s", s.Partitions[i].Partition, s.Partitions[i].Note)
 	}
 	s.Troubles = append(s.Troubles, s.stallFindings(now)...)
+	s.Troubles = append(s.Troubles, s.workFindings()...)
 	if s.pushWaits() {
 		add(NotPushed, true, "%s", s.Push.Problem)
 	}
@@ -105,13 +111,15 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 	if s.NoTopic {
 		s.Troubles = append(s.Troubles, withoutTopic)
 	}
-	if f, ok := GroupFinding(s.Scaling); ok && f.Kind != NoConsumers {
+	if f, ok := GroupFinding(s.Scaling); ok && f.Kind != NoConsumers && !s.IsFailing() {
 		s.Troubles = append(s.Troubles, f)
 	}
 	if n := count(s.Dead); n > 0 && s.DeadShared {
 		add(DeadJobs, true, "%s has %s of this queue or others", s.DeadTopic, units.Plural(n, "dead letter"))
 	} else if n > 0 {
 		add(DeadJobs, true, "it has %s", units.Plural(n, "dead job"))
+	} else if s.recent.Died {
+		s.Troubles = append(s.Troubles, jobsDying)
 	}
 	switch {
 	case s.Mirror:

@@ -175,15 +175,16 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 	return all
 }
 
-// describeStalls adds the stalls to the descriptions of entries.
+// describeStalls adds the stalls and standstills to the descriptions of entries.
 func (s *Service) describeStalls(ctx context.Context, entries []Entry, all []queuewire.Described) {
 	groups := make([]string, len(entries))
 	for i, e := range entries {
 		groups[i] = e.Group
 	}
-	stalls := inner(s).Adviser.Stalls(ctx, groups)
+	stops := inner(s).Adviser.Stops(ctx, groups)
 	for i, e := range entries {
-		all[i].Stall = stalls[e.Key()]
+		all[i].Stall = stops[e.Key()].Stall
+		all[i].Stuck = stops[e.Key()].Stuck
 	}
 }
 

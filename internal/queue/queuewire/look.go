@@ -85,7 +85,8 @@ type Described struct {
 
 	Push *PushStatus `json:"push,omitempty"` // with Workers, if the brokers post its jobs
 
-	Stall *Stall `json:"stall,omitempty"` // with Counts and Partial, if the queue is stalled
+	Stall *Stall      `json:"stall,omitempty"` // with Counts and Partial, if the queue is stalled
+	Stuck *Standstill `json:"stuck,omitempty"` // likewise, if the queue is stuck
 }
 
 // Partition is how a queue is in a partition.

@@ -34,6 +34,7 @@ type View struct {
 	// queue is full, the last record whose delay or key was not honoured, or a note that a lock has expired recently.
 	Warning string
 	Removed Removed
+	Recent  Recent
 	// WaitingBytes is the size of the values that count for the queue's limit of bytes. It is 0 without such a limit.
 	WaitingBytes int64
 	// RetryingUnknown is true if records are delayed, but the leader's release does not report which of them wait for a retry.
@@ -217,7 +218,9 @@ func Encode(v View) []byte {
 	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets, v.SparedBytes, v.Snoozed, v.WaitingBytes, v.CutOff, v.Retrying} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
-	return b
+	b = binary.BigEndian.AppendUint64(b, uint64(v.Recent.Succeeded))
+	b = binary.BigEndian.AppendUint64(b, uint64(v.Recent.Failed))
+	return append(b, byteOf(v.Recent.Died))
 }
 
 func (r *Run) appendTags(b []byte) []byte {
@@ -293,6 +296,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			}
 			v.Retrying = max(retrying, 0)
 			v.RetryingUnknown = retrying < 0 && v.Delayed > 0
+			if len(r.Rest) > 0 {
+				v.Recent = Recent{Succeeded: r.int64(), Failed: r.int64(), Died: r.Uint8() != 0}
+			}
 		default:
 			return
 		}

@@ -36,9 +36,13 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 	if !p.cfg.DeadLetters {
 		if cause == DeliveryLimitReached { // a rejection has a counter of its own
 			p.counters.Dropped += last - first + 1
+			p.counters.Died += last - first + 1
 		}
 		p.change(first, last, (*run).finish)
 		return
+	}
+	if forwarded := p.cfg.Forwards && (cause == Expired || cause == Overflowed); !forwarded {
+		p.counters.Died += last - first + 1
 	}
 	p.change(first, last, func(r *run) {
 		r.end(Archiving)

@@ -96,6 +96,9 @@ func (r *request) health() error {
 	} else if view.Queues = len(queues); view.Queues == 0 {
 		view.Empty = view.Cluster != nil && view.Cluster.UserTopics == 0 // the status also has those that ACLs hide
 	}
+	if queuesErr == nil { // the queues' own lines report these, with counts and links to the jobs
+		found = slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool { return f.Source == finding.DeadJobs || f.Source == finding.Failing })
+	}
 	r.showFindings(&view, found)
 	view.Problems = slices.Concat(view.Problems, r.queueProblems(queues, found), r.groupProblems(active.advice))
 	slices.SortStableFunc(view.Problems, func(x, y problem) int { return jobs.CompareFindings(x.Finding, y.Finding) })
@@ -122,7 +125,7 @@ func (r *request) gatherFindings(view *healthView) []finding.Finding {
 }
 
 // queueKinds has the badges that the list of queues uses for the same findings, by source.
-var queueKinds = map[string]jobs.Kind{finding.Stall: jobs.Stalled, finding.Push: jobs.NotPushed, finding.DeadLetters: jobs.Warning}
+var queueKinds = map[string]jobs.Kind{finding.Stall: jobs.Stalled, finding.Push: jobs.NotPushed, finding.DeadLetters: jobs.Warning, finding.Stuck: jobs.Stuck}
 
 // showFindings adds a line to the view for each finding.
 func (r *request) showFindings(view *healthView, found []finding.Finding) {

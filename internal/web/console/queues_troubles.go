@@ -1,9 +1,12 @@
 package console
 
 import (
+	"cmp"
+
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
@@ -30,7 +33,7 @@ func groupTrouble(a *advice.Advice) *trouble {
 func troubleOf(f jobs.Finding) trouble {
 	switch f.Kind {
 	case jobs.Stuck:
-		return trouble{f, "see what the consumers do before you start more", "locked"}
+		return trouble{f, cmp.Or(f.Told, "see what the consumers do before you start more"), "locked"}
 	case jobs.Failing:
 		return trouble{f, "find out why the records fail before you start more consumers", ""}
 	case jobs.OldRecords:
@@ -61,6 +64,9 @@ func listedTrouble(s jobs.QueueSummary, f jobs.Finding) trouble {
 		t.Fix = admin.Remedy(s.QueueState, f)
 	case f.Kind == jobs.NoWorkers:
 		t.Fix = "start one with: fanfold queue work " + s.Key().Args() + " --exec COMMAND"
+	case f.Kind == jobs.Failing && s.IsFailing():
+		t.Fix = "see their errors"
+		t.State = queuewire.Retrying
 	case f.Kind == jobs.DeadJobs && s.DeadShared:
 		t.Fix = seeAndRedrive
 	}
@@ -77,6 +83,8 @@ func pageTroubles(s *jobs.QueueState, scaling *advice.Advice, holdsDead bool) (t
 		switch {
 		case f.Kind == jobs.NoWorkers && needsNoWorker, f.Kind == jobs.NoDeadTopic && holdsDead:
 			continue
+		case f.Kind == jobs.Failing:
+			t.State = queuewire.Retrying
 		case f.Kind == jobs.DeadJobs:
 			t.State = "dead"
 		case f.Kind == jobs.Paused, f.Kind == jobs.KeyOrder, f.Kind == jobs.Limited, f.Kind == jobs.KeptOnDisk: // the page has the button or the tab

@@ -94,11 +94,11 @@ func (l *loop) describe(node int32) (d described) {
 	return d
 }
 
-// neverStalls fails if a stall is reported within some time.
+// neverStalls fails if the queue is reported as stalled or stuck within some time.
 func (l *loop) neverStalls(d time.Duration) {
 	l.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); l.advance(5 * time.Second) {
-		if a := l.advice(); len(a.Stalls) > 0 {
+		if a := l.advice(); len(a.Stalls)+len(a.Stuck) > 0 {
 			l.t.Fatalf("a false report: %+v", a)
 		}
 	}

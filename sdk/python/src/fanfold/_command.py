@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from ._log import log
-from ._supervisor import PARENT_SOCKET, Supervisor
 
 BYTES = {"MiB": 1 << 20, "GiB": 1 << 30, "MB": 10**6, "GB": 10**9}
 SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
@@ -75,12 +74,14 @@ def run_worker(options: argparse.Namespace, load: Callable[[], Callable[[], None
     """
     if os.name != "posix":
         sys.exit("worker processes need Linux, macOS or another Unix system")
+    # These modules can be imported only on Unix.
+    from ._child import WorkerProcess
+    from ._supervisor import PARENT_SOCKET, Supervisor
+
     descriptor = os.environ.pop(PARENT_SOCKET, None)
     if descriptor is None:
         _log_unless_configured()
         return Supervisor(options.processes, options.grace, options.freeze_timeout).run()
-    from ._child import WorkerProcess  # it imports modules that only Unix has
-
     process = WorkerProcess(int(descriptor), options.max_memory)
     work = load()
     _log_unless_configured()

@@ -19,6 +19,7 @@ from ._log import log
 from ._signals import ECHO
 
 PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptor
+FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
 TICK = 0.1
 RESTART_INTERVAL = 1.0  # the shortest time between two rounds of starts, so that crashes do not become a busy loop
 EXIT_WITHIN = 5.0  # how long a child that has finished may wait for its threads and exit handlers
@@ -39,6 +40,7 @@ class Child:
     def __init__(self, worker_id: str) -> None:
         self.state = State.STARTING
         self._silent_for = 0.0  # counted in ticks, so that the time in which the parent is suspended is left out
+        self._killed = False
         self._socket, theirs = socket.socketpair()
         self._socket.setblocking(False)
         with theirs:
@@ -65,9 +67,10 @@ class Child:
         return status
 
     def kill(self, reason: str) -> None:
-        log.warning("worker process %d %s; killing it", self.process.pid, reason)
-        self.process.kill()
-        self._silent_for = 0
+        if not self._killed:
+            log.warning("worker process %d %s; killing it", self.process.pid, reason)
+            self.process.kill()
+            self._killed = True
 
 
 class Supervisor:
@@ -86,7 +89,7 @@ class Supervisor:
 
     def run(self) -> int:
         """Keeps the children running until a shutdown, and returns the exit status."""
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2):
+        for number in FORWARDED:
             signal.signal(number, lambda received, _: self._signals.append(received))
         while self._stopped_at is None or self._children:
             if self._stopped_at is None:
@@ -97,12 +100,21 @@ class Supervisor:
             while self._signals:
                 self._forward(self._signals.pop(0))
             for child in list(self._children):
-                status = child.poll(self._freeze_timeout)
-                self._has_worked |= child.state > State.STARTING
-                if status is not None:
-                    self._children.remove(child)
-                    self._exited(child, status)
+                self._poll(child)
+        for number in FORWARDED:
+            signal.signal(number, signal.SIG_IGN)  # a late signal must not replace the exit status
         return self._status
+
+    def _poll(self, child: Child) -> None:
+        was_starting = child.state is State.STARTING
+        status = child.poll(self._freeze_timeout)
+        if was_starting and child.state > State.STARTING:
+            self._has_worked = True
+            if self._stopped_at is not None:  # the application's own signal handler may have consumed the signal
+                child.process.terminate()
+        if status is not None:
+            self._children.remove(child)
+            self._exited(child, status)
 
     def _start_missing(self) -> None:
         """A retiring child is replaced at once, because its last job may be long. The total at most doubles."""
@@ -143,7 +155,8 @@ class Supervisor:
                 return
             self._stopped_at = monotonic()
         for child in self._children:
-            child.process.send_signal(number)
+            if child.state > State.STARTING or self._stopped_at is not None:  # SIGUSR1 kills until it has a handler
+                child.process.send_signal(number)
 
     def _kill_all(self, reason: str) -> None:
         for child in self._children:

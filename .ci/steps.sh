@@ -370,6 +370,7 @@ step_libraries() {
     inside interop run_gate libraries ci
     return
   fi
+  check bash .ci/libraries.sh django
   check install_nginx
   check install_uwsgi
   PATH=$PATH:$cache/nginx/sbin:$cache/uwsgi/bin # uWSGI comes last, because it has its own python3

@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 from collections.abc import Iterable, Mapping
+from concurrent.futures import Future
 
 from . import _background
 from ._background import spawn, submit
@@ -66,9 +67,13 @@ async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError 
         failures += 1
 
 
+def _delivery_limit(configs: Mapping[str, str]) -> int:
+    return int(configs.get("share.delivery.count.limit", 5))
+
+
 def retry_seconds(configs: Mapping[str, str]) -> float:
     """Returns the sum of the pauses between a job's attempts, without jitter. The broker omits default values."""
-    attempts = int(configs.get("share.delivery.count.limit", 5))
+    attempts = _delivery_limit(configs)
     if attempts < 0:
         return math.inf
     first = int(configs.get("fanfold.retry.backoff.ms", 0))
@@ -83,13 +88,15 @@ def retry_seconds(configs: Mapping[str, str]) -> float:
     return total / 1000
 
 
-async def _warn_of_short_retries(transport: Transport, queue: str) -> None:
+async def _check_retries(transport: Transport, queue: str) -> int | None:
+    """Warns of short retries. Returns the queue's delivery limit, or None if the worker cannot read it."""
     try:
         described = await transport.call("GET", queue_path(queue, None))
     except FanfoldError as error:
         log.info('cannot check for how long queue "%s" retries a failed job: %s', queue, error)
-        return
-    lasts = retry_seconds({config["name"]: config["value"] for config in described["configs"]})
+        return None
+    configs = {config["name"]: config["value"] for config in described["configs"]}
+    lasts = retry_seconds(configs)
     if lasts < SHORT_RETRIES:
         log.warning(
             'queue "%s" retries a failed job for only %d seconds, so a deploy or a short outage can turn jobs into '
@@ -98,6 +105,7 @@ async def _warn_of_short_retries(transport: Transport, queue: str) -> None:
             lasts,
             queue,
         )
+    return _delivery_limit(configs)
 
 
 class TaskQueues:
@@ -111,6 +119,11 @@ class TaskQueues:
         self._ensured: set[str] = set()
         # Concurrent callers share one creation. The key includes the transport, which is new after a fork.
         self._creations: dict[tuple[Transport, str], asyncio.Task[FanfoldError | None]] = {}
+        self._limits: dict[str, Future[int | None]] = {}
+
+    def delivery_limit(self, queue: str) -> int | None:
+        """Returns the limit that the worker has read at startup, or else the limit for a new queue. It may block."""
+        return self._limits[queue].result() or self._bodies.get(queue, self._common).get("max_deliveries")
 
     def ensure(self, queues: Iterable[str]) -> None:
         """Creates the missing queues. Only the first call for a queue makes requests."""
@@ -153,11 +166,11 @@ class TaskQueues:
         """Returns the error, because a SystemExit in an asyncio task would cut off the other queues' jobs."""
         try:
             if await self._wait_for_queue(queue, options):
-                warning = submit(_warn_of_short_retries(self._client._session.transport, queue))
+                self._limits[queue] = submit(_check_retries(self._client._session.transport, queue))
                 try:
                     await self._client._work_async(queue, handler, None, options)
                 finally:
-                    warning.cancel()
+                    self._limits[queue].cancel()
         except (Exception, SystemExit) as error:
             return error
         return None

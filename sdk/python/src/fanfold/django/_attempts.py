@@ -1,0 +1,149 @@
+"""Runs one attempt of a Django task, with the signals and the connection handling that Django expects."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import socket
+import traceback
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
+
+from asgiref.sync import ThreadSensitiveContext, iscoroutinefunction, sync_to_async
+from django.core.cache import caches
+from django.db import close_old_connections, connections, reset_queries
+from django.tasks import TaskContext, TaskResult, TaskResultStatus
+from django.tasks.base import TaskError
+from django.tasks.signals import task_finished, task_started
+from django.utils import timezone
+from django.utils.json import normalize_json
+
+from .._job import Job, choice_of
+from .._log import log
+from .._tasks import InvalidArguments, UnknownTask, running_job, task_name_of
+from ._backend import Backend, find_task, new_result
+
+
+def run_job(backend: Backend, queue: str, job: Job[bytes]) -> object:
+    """The handler. For an async task it returns a coroutine, which the worker runs on its event loop."""
+    running_job.set(job)
+    result = _running_result(backend, queue, job)
+    attempt = _Attempt(backend, job, result)
+    if iscoroutinefunction(result.task.func):
+        return attempt.run_async()
+    attempt.run()
+    return None
+
+
+def _time_of(text: str | None) -> datetime | None:
+    return None if text is None else datetime.fromisoformat(text)
+
+
+def _running_result(backend: Backend, queue: str, job: Job[bytes]) -> TaskResult[..., Any]:
+    path = task_name_of(job)
+    task = find_task(path)
+    if task is None:
+        raise UnknownTask(path)
+    try:
+        data = json.loads(job.value)
+    except (ValueError, RecursionError):
+        data = None
+    if not (isinstance(data, dict) and isinstance(data.get("args"), list) and isinstance(data.get("kwargs"), dict)):
+        raise InvalidArguments(path, 'the job\'s value is not a JSON object with "args" and "kwargs"')
+    run_after = _time_of(data.get("run_after"))
+    task = task.using(backend=backend.alias, queue_name=queue, priority=data.get("priority"), run_after=run_after)
+    now = timezone.now()
+    return replace(
+        new_result(task, data["args"], data["kwargs"]),
+        id=job.id or job.name,
+        status=TaskResultStatus.RUNNING,
+        enqueued_at=_time_of(data.get("enqueued_at")),
+        started_at=now,
+        last_attempted_at=now,
+        # Django counts attempts by this list. A delivery does not name the earlier workers.
+        worker_ids=["unknown"] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"],
+    )
+
+
+def _release_connections(keep: bool) -> None:
+    """Does what Django does after a request."""
+    for connection in connections.all(initialized_only=True):
+        # An atomic block that was left open would fail all later jobs of this thread.
+        if connection.in_atomic_block or not keep:
+            connection.close()
+            del connections[connection.alias]
+    close_old_connections()
+    reset_queries()
+    caches.close_all()
+
+
+class _Attempt:
+    """Signals use send_robust, so that an error in a receiver cannot repeat a task that has succeeded."""
+
+    def __init__(self, backend: Backend, job: Job[bytes], result: TaskResult[..., Any]) -> None:
+        self._sender = type(backend)
+        self._queues = backend._task_queues
+        self._job = job
+        self._result = result
+        self._args = [TaskContext(task_result=result), *result.args] if result.task.takes_context else result.args
+
+    def run(self) -> None:
+        try:
+            self._started()
+            self._succeeded(self._result.task.call(*self._args, **self._result.kwargs))
+        except BaseException as error:
+            self._failed(error)  # inside the except block, where Django's receiver finds the traceback
+            raise
+        finally:
+            _release_connections(keep=True)
+
+    async def run_async(self) -> None:
+        """As for an ASGI request, the job's queries get a thread of their own, whose connections end with it."""
+        async with ThreadSensitiveContext():
+            try:
+                await sync_to_async(self._started)()
+                value = await self._result.task.acall(*self._args, **self._result.kwargs)
+                await sync_to_async(self._succeeded)(value)
+            except (Exception, SystemExit, asyncio.CancelledError) as error:
+                await sync_to_async(self._failed)(error)
+                raise
+            finally:
+                await sync_to_async(_release_connections)(keep=False)
+
+    def _started(self) -> None:
+        close_old_connections()
+        task_started.send_robust(self._sender, task_result=self._result)
+
+    def _succeeded(self, value: object) -> None:
+        lease = self._job._lease
+        if lease.given_up and not lease.may_ack_late:  # the job was stopped, so this return is no acknowledgement
+            raise lease.given_up
+        result = replace(self._result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+        try:
+            object.__setattr__(result, "_return_value", normalize_json(value))
+        except (TypeError, ValueError, RecursionError) as error:
+            log.warning("job %s has succeeded, but its return value is not JSON: %s", self._job.name, error)
+        task_finished.send_robust(self._sender, task_result=result)
+
+    def _failed(self, error: BaseException) -> None:
+        kind = type(error)
+        details = TaskError(
+            exception_class_path=f"{kind.__module__}.{kind.__qualname__}",
+            traceback="".join(traceback.format_exception(error)),
+        )
+        result = replace(self._result, status=TaskResultStatus.READY, errors=[details])
+        if self._is_final(error):
+            result = replace(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
+        task_finished.send_robust(self._sender, task_result=result)
+
+    def _is_final(self, error: BaseException) -> bool:
+        lease = self._job._lease
+        choice = choice_of(error)
+        if choice == "Reject" or (lease.stop_reason and lease.stop_reason.code == "cancelled"):
+            return True
+        counts = choice == "RetryAfter" or (choice is None and not self._job.shutdown)
+        if counts and self._job.attempt < 3:  # the broker marks the last attempt only if the limit is at least 3
+            return self._job.attempt == self._queues.delivery_limit(self._result.task.queue_name)
+        return counts and bool(lease.taken.get("last_attempt"))

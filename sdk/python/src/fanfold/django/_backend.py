@@ -1,0 +1,145 @@
+"""Enqueues Django's tasks. A job's task name is the import path of its Task."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from contextlib import nullcontext
+from dataclasses import replace
+from importlib import import_module
+from typing import Any, TypedDict
+
+from django.apps import apps
+from django.core.exceptions import ImproperlyConfigured
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.base import TASK_MIN_PRIORITY
+from django.tasks.exceptions import InvalidTask
+from django.tasks.signals import task_enqueued
+from django.utils import timezone
+
+from .._client import Fanfold
+from .._options import PublishOptions, QueueOptions, check_options
+from .._outbox import TOPIC, publish_tx
+from .._task_queues import TaskQueues
+from .._tasks import TASK_HEADER, P, R
+from .._wire import Json
+
+MAX_QUEUE_NAME = 40  # a result's id is the job's name, and Django promises ids of fewer than 64 characters
+
+
+class Options(TypedDict, total=False):
+    """The backend's OPTIONS, which docs/guides/django.md explains."""
+
+    CLIENT: Mapping[str, Any]
+    QUEUE_SETTINGS: Mapping[str, QueueOptions]
+    OUTBOX_TABLE: str
+    OUTBOX_DATABASE: str
+
+
+# Django creates a backend for each thread or async request. Those with equal options share their connections.
+_shared: list[tuple[Mapping[str, Any], Fanfold, TaskQueues]] = []
+
+
+def _connect(options: Mapping[str, Any]) -> tuple[Fanfold, TaskQueues]:
+    for known, client, queues in _shared:
+        if known == options:
+            return client, queues
+    check_options(options, Options)
+    common: QueueOptions = {"priorities": True}
+    if options.get("OUTBOX_TABLE"):
+        common["dedup_window"] = 3600  # the relay can publish a job twice
+    elif "OUTBOX_DATABASE" in options:
+        raise ValueError("OUTBOX_DATABASE has no effect without OUTBOX_TABLE")
+    client = Fanfold(**options.get("CLIENT", {}))
+    queues = TaskQueues(client, options.get("QUEUE_SETTINGS", {}), common)
+    _shared.append((dict(options), client, queues))
+    return client, queues
+
+
+def find_task(path: str) -> Task[..., Any] | None:
+    """Any producer can write any path, so this imports only from installed apps, and returns only a Task."""
+    module, _, name = path.rpartition(".")
+    if not all(part.isidentifier() and not part.startswith("__") for part in module.split(".")):
+        return None  # importing a __main__ module would run it
+    if apps.get_containing_app_config(module) is None:
+        return None
+    try:
+        task = getattr(import_module(module), name, None)
+    except ModuleNotFoundError as error:
+        if f"{module}.".startswith(f"{error.name}."):
+            return None
+        raise  # the module exists, but one of its imports is missing
+    return task if isinstance(task, Task) and apps.get_containing_app_config(task.func.__module__) else None
+
+
+def new_result(task: Task[P, R], args: Any, kwargs: Json) -> TaskResult[P, R]:
+    """Returns a result without an id or times. Django raises TypeError if the arguments are not JSON values."""
+    return TaskResult(
+        task=task,
+        id="",
+        status=TaskResultStatus.READY,
+        enqueued_at=None,
+        started_at=None,
+        finished_at=None,
+        last_attempted_at=None,
+        args=args,
+        kwargs=kwargs,
+        backend=task.backend,
+        errors=[],
+        worker_ids=[],
+    )
+
+
+class Backend(BaseTaskBackend):
+    """Stores each task as a job in the Fanfold queue that its `queue_name` names."""
+
+    supports_defer = True
+    supports_async_task = True
+    supports_priority = True
+
+    def __init__(self, alias: str, params: Json) -> None:
+        super().__init__(alias, params)
+        try:
+            self.client, self._task_queues = _connect(self.options)
+            if self.queues and (unused := set(self.options.get("QUEUE_SETTINGS", ())) - set(self.queues)):
+                raise ValueError(f'QUEUE_SETTINGS has the queue "{min(unused)}", which is not in QUEUES')
+        except (TypeError, ValueError) as error:
+            raise ImproperlyConfigured(f'TASKS["{alias}"]["OPTIONS"]: {error}') from error
+
+    def validate_task(self, task: Task[..., Any]) -> None:
+        super().validate_task(task)
+        if not TOPIC.fullmatch(task.queue_name) or len(task.queue_name) > MAX_QUEUE_NAME:
+            allowed = f"up to {MAX_QUEUE_NAME} letters, digits, dots, hyphens and underscores"
+            raise InvalidTask(f"{task.queue_name!r} is not a valid queue name; use {allowed}")
+
+    def enqueue(self, task: Task[P, R], args: Any, kwargs: Json) -> TaskResult[P, R]:
+        self.validate_task(task)
+        if find_task(task.module_path) is None:
+            raise InvalidTask(f"a worker would not find {task.module_path}; define it with @task in an installed app")
+        result = new_result(task, args, kwargs)
+        now = timezone.now()
+        priority = int(task.priority)
+        data = {"args": result.args, "kwargs": result.kwargs, "enqueued_at": now, "priority": priority}
+        options: PublishOptions = {
+            "headers": {TASK_HEADER: task.module_path},
+            "priority": priority - TASK_MIN_PRIORITY,
+            "encode": "json",
+        }
+        if task.run_after:
+            data["run_after"] = task.run_after
+            options["delay"] = task.run_after.timestamp() - time.time()
+        result = replace(result, id=self._store(task.queue_name, data, options), enqueued_at=now)
+        task_enqueued.send_robust(type(self), task_result=result)
+        return result
+
+    def _store(self, queue: str, data: Json, options: PublishOptions) -> str:
+        """Returns the result's id: the job's name, or the id of its outbox row."""
+        table = self.options.get("OUTBOX_TABLE")
+        if not table:
+            self._task_queues.ensure([queue])
+            return self.client.publish(queue, data, **options).name
+        connection = connections[self.options.get("OUTBOX_DATABASE", DEFAULT_DB_ALIAS)]
+        with nullcontext() if connection.in_atomic_block else transaction.atomic(using=connection.alias):
+            return publish_tx(connection, queue, data, table=table, **options)

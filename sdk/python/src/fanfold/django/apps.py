@@ -1,0 +1,6 @@
+from django.apps import AppConfig
+
+
+class FanfoldConfig(AppConfig):
+    name = "fanfold.django"
+    label = "fanfold"

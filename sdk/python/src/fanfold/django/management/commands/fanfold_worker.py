@@ -1,0 +1,45 @@
+import asyncio
+import sys
+from argparse import ArgumentParser, Namespace
+from functools import partial
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError
+from django.db import connections
+from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
+from django.utils.module_loading import autodiscover_modules
+
+from ...._command import add_worker_arguments, run_worker
+from ...._options import SubscribeOptions
+from ..._attempts import run_job
+from ..._backend import Backend
+
+
+class Command(BaseCommand):
+    help = "Runs the tasks of a Fanfold backend in supervised processes."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("--backend", default=DEFAULT_TASK_BACKEND_ALIAS, help="its alias in the TASKS setting")
+        add_worker_arguments(parser)
+
+    def handle(self, *args: Any, **given: Any) -> None:
+        options = Namespace(**given)
+        if "fanfold_worker" not in sys.argv:
+            raise CommandError("each worker process repeats the command line, so call_command cannot start a worker")
+        backend = task_backends[options.backend] if options.backend in list(task_backends) else None
+        if not isinstance(backend, Backend):
+            raise CommandError(f'TASKS["{options.backend}"]["BACKEND"] must be "fanfold.django.Backend"')
+        queues = options.queues or sorted(backend.queues)
+        if not queues:
+            raise CommandError("the backend's QUEUES setting is empty, so name the queues with --queue")
+        if backend.queues and (unknown := set(queues) - set(backend.queues)):
+            raise CommandError(f'queue "{min(unknown)}" is not in the backend\'s QUEUES: {sorted(backend.queues)}')
+        autodiscover_modules("tasks")  # an import error then ends the command, instead of failing every job
+        connections.close_all()  # jobs run in other threads
+
+        def work() -> None:
+            handlers = {queue: partial(run_job, backend, queue) for queue in queues}
+            how: SubscribeOptions = {"concurrency": options.concurrency, "grace": options.grace, "decode": "bytes"}
+            asyncio.run(backend._task_queues.work(handlers, how))
+
+        sys.exit(run_worker(options, lambda: work))

@@ -17,6 +17,7 @@ import (
 var libraryWorkloads = []workload{
 	libraryWorkload("typescript", "One Node.js process with 64 handlers empties a queue: Fanfold's library, and BullMQ on Redis", redis, "node", "js/jobs.mjs"),
 	libraryWorkload("python", "One Python worker with 64 handlers empties a queue: Fanfold's library, and Celery on RabbitMQ", rabbitmqClassic, "venv/bin/python", "jobs.py"),
+	libraryWorkload("python-tasks", "Two Python processes with 32 threads each run named tasks: Fanfold's worker, and Celery on RabbitMQ", rabbitmqClassic, "venv/bin/python", "tasks.py"),
 }
 
 // fewestJobs is the size of the first run, which finds out how many jobs fill a round.

@@ -1,6 +1,7 @@
 """jobs.py URL QUEUE COUNT fills a queue of Fanfold or of Celery, and empties it with 64 plain handlers.
 
 It prints the jobs a second. The first fifth of the jobs is the warm-up. CELERY_POOL chooses another pool.
+AS_TASKS=1 runs Fanfold's jobs as tasks, to show what tasks cost.
 """
 
 import mmap
@@ -15,7 +16,7 @@ URL, QUEUE = sys.argv[1:3]
 COUNT = int(sys.argv[3])
 WARM_UP = COUNT // 5
 HANDLERS = 64
-MAILS = [{"number": number, "text": "x" * 100} for number in range(COUNT)]
+MAILS: list[dict[str, Any]] = [{"number": number, "text": "x" * 100} for number in range(COUNT)]
 
 # When each job has run. It is shared memory, because the handlers of the pool prefork are processes.
 times = memoryview(mmap.mmap(-1, 8 * COUNT)).cast("q")
@@ -23,6 +24,10 @@ times = memoryview(mmap.mmap(-1, 8 * COUNT)).cast("q")
 
 def handle(mail: dict[str, Any]) -> None:
     times[mail["number"]] = time.monotonic_ns()
+
+
+def send(number: int, text: str) -> None:
+    times[number] = time.monotonic_ns()
 
 
 def report_and_stop() -> None:
@@ -35,13 +40,19 @@ def report_and_stop() -> None:
 
 
 def with_fanfold() -> None:
-    from fanfold import Fanfold, Message
+    from fanfold import Fanfold, Message, Tasks
 
     with Fanfold([URL]) as client:
         client.declare(QUEUE)
-        client.publish_batch(QUEUE, [Message(mail) for mail in MAILS])
         threading.Thread(target=report_and_stop, daemon=True).start()
-        client.subscribe(QUEUE, lambda job: handle(job.data), concurrency=HANDLERS)
+        if os.environ.get("AS_TASKS"):
+            tasks = Tasks(client)
+            task = tasks.task(queue=QUEUE)(send)
+            tasks.enqueue_batch(task.prepare(**mail) for mail in MAILS)
+            tasks.work(concurrency=HANDLERS)
+        else:
+            client.publish_batch(QUEUE, [Message(mail) for mail in MAILS])
+            client.subscribe(QUEUE, lambda job: handle(job.data), concurrency=HANDLERS)
         depth = client.depth(QUEUE)
         if depth.ready or depth.locked or depth.delayed:
             sys.exit("not all jobs are acknowledged")

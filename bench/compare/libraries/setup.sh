@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs a part of the libraries' workloads: setup.sh redis VERSION, or setup.sh typescript|python DIR.
+# Installs a part of the libraries' workloads: setup.sh redis VERSION, or setup.sh typescript|python|python-tasks DIR.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . .ci/install.sh
@@ -12,7 +12,7 @@ typescript)
   typescript_library "$2/js"
   typescript_programs "$2/js" "$here/jobs.mts"
   ;;
-python)
+python | python-tasks)
   python_packages "$here/requirements.txt" "$2/venv"
   cp -R "$here"/*.py sdk/python/src/fanfold "$2/"
   ;;

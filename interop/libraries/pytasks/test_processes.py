@@ -1,0 +1,257 @@
+"""`python -m fanfold worker`, with the failures that other systems' process pools are known for."""
+
+import signal
+import socket
+
+from rig import Rig, is_running
+
+APPLICATION = """
+import asyncio, ctypes, os, signal, sys, threading, time
+from events import note, wait_for
+from fanfold import Fanfold, Tasks
+
+tasks = Tasks(Fanfold(os.environ["QUEUE_URL"], timeout=1))
+signal.signal(signal.SIGUSR1, lambda *_: note("usr1"))
+note("import")
+
+@tasks.task(queue="other")
+def hold(gate: str = "gate"):
+    note("hold")
+    wait_for(gate)
+    note("held")
+
+@tasks.task(queue="q")
+def quick():
+    note("quick")
+
+@tasks.task(queue="q")
+def crash():
+    note("crash")
+    os.kill(os.getpid(), signal.SIGKILL)
+
+@tasks.task(queue="q")
+def leave():
+    threading.Thread(target=wait_for, args=["never"], daemon=False).start()
+    sys.exit(0)
+
+@tasks.task(queue="q")
+def grow():
+    memory = b"x" * (200 << 20)
+    note("grow")
+    wait_for("gate")
+    raise MemoryError("too large")
+
+@tasks.task(queue="q")
+def freeze():
+    note("freeze")
+    while True:
+        ctypes.PyDLL(None).sleep(300)  # holds the GIL
+
+@tasks.task(queue="q")
+async def block_loop():
+    note("block")
+    time.sleep(300)
+"""
+
+
+class Processes(Rig):
+    def setUp(self):
+        super().setUp()
+        self.write("app.py", APPLICATION)
+
+    def worker(self, flags="", application="app:tasks"):
+        return self.start("-m", "fanfold", "worker", application, *flags.split())
+
+    def enqueue(self, task, queue="q", **arguments):
+        self.client.declare(queue)
+        return self.client.publish(queue, arguments, headers={"fanfold.task": task}).name
+
+    def await_end_of(self, event):
+        self.soon(lambda: not is_running(event["pid"]))
+
+
+class Starting(Processes):
+    def test_mistakes_end_the_command(self):
+        self.write("broken.py", "import missing_package")
+        self.write("leaving.py", "raise SystemExit(0)")
+        self.exits(self.worker("--processes 2", "broken:tasks"), 1, "No module named 'missing_package'")
+        self.exits(self.worker("", "leaving:tasks"), 1, "exited with status 0")
+        self.exits(self.worker("", "app"), 1, "is not a Tasks object")
+        self.exits(self.worker("--queue typo"), 1, 'no task uses queue "typo"')
+        self.exits(self.worker("--max-memory 1MiB"), 1, "before its first job")
+        self.exits(self.worker("--max-memory 512"), 2, "such as 512MiB")
+        self.assertNotIn("replacing", self.log())
+
+    def test_a_deleted_queue_ends_the_command_after_the_running_jobs(self):
+        self.enqueue("hold", "other")
+        self.enqueue("quick")
+        worker = self.worker()
+        self.events("hold")
+        self.events("quick")
+        self.http("DELETE", "queues/q")
+        self.await_log("the worker of other shuts down")
+        self.write("gate")
+        self.exits(worker, 1, "cannot work")
+        self.broker.await_success("other")
+
+    def test_a_worker_waits_for_its_broker(self):
+        with socket.socket() as reserved:
+            reserved.bind(("127.0.0.1", 0))
+            address = f"127.0.0.1:{reserved.getsockname()[1]}"
+            self.broker.url = f"http://{address}"
+            waiting = self.worker()
+            self.await_log("trying again")
+            stopped = self.worker()
+            self.await_log("has started", 2)
+            self.stop(stopped)
+        self.serve(http=address)
+        self.soon(lambda: self.queues() >= {"q", "other"})
+        self.stop(waiting)
+
+    def test_the_children_count_as_one_worker(self):
+        for _ in range(3):
+            self.enqueue("hold", "other")
+        self.worker("--processes 2")
+        self.worker()
+        self.events("hold", 3)
+
+        def held():
+            return sorted(worker["held"] for worker in self.http("GET", "queues/other")["workers"])
+
+        self.soon(lambda: held() == [1, 2])
+        self.soon(lambda: self.http("GET", "queues/other").get("scaling", {}).get("consumers") == 2)
+
+
+class Stopping(Processes):
+    def test_a_signal_during_the_import_is_not_lost(self):
+        slow = "signal.signal(signal.SIGTERM, lambda *_: note('term')); note('slow'); wait_for('gate')"
+        self.write("app.py", APPLICATION + slow)
+        worker = self.worker()
+        self.events("slow")
+        worker.terminate()
+        self.events("term")
+        self.write("gate")
+        self.exits(worker, 0)
+
+    def test_signals_reach_fresh_interpreters_which_finish_their_jobs(self):
+        for _ in range(2):
+            self.enqueue("hold", "other")
+        worker = self.worker("--processes 2")
+        pids = {event["pid"] for event in self.events("hold", 2)}
+        self.assertEqual({event["pid"] for event in self.events("import")}, pids - {worker.pid})
+        worker.send_signal(signal.SIGUSR1)
+        self.events("usr1", 2)
+        worker.send_signal(signal.SIGINT)
+        self.await_log("running jobs: 1", 2)
+        self.write("gate")
+        self.exits(worker, 0)
+        self.broker.await_success("other")
+
+    def test_a_job_goes_back_after_the_grace_period(self):
+        job = self.enqueue("hold", "other")
+        worker = self.worker("--grace 0.1s")
+        self.events("hold")
+        self.stop(worker)
+        self.assertEqual(self.client.job(job).history.attempts[-1].outcome, "interrupted")
+
+    def test_a_second_signal_ends_the_children(self):
+        self.enqueue("freeze")
+        worker = self.worker()
+        self.events("freeze")
+        self.soon(lambda: worker.terminate() or worker.poll() is not None)
+        self.exits(worker, 1, "second signal")
+
+    def test_children_end_with_a_killed_parent(self):
+        self.enqueue("freeze")
+        worker = self.worker("--processes 2")
+        self.events("freeze")
+        children = self.events("import", 2)
+        worker.kill()
+        for child in children:
+            self.await_end_of(child)
+
+
+class Crashing(Processes):
+    def test_a_crashing_job_becomes_a_dead_letter(self):
+        self.client.declare("q", max_deliveries=3, visibility=2, backoff=0.01)
+        job = self.enqueue("crash")
+        worker = self.worker()
+        self.soon(lambda: self.client.job(job).state == "dead")
+        self.events("crash", 3)
+        self.enqueue("quick")
+        self.events("quick")
+        self.stop(worker)
+
+    def test_a_replacement_that_cannot_start_spares_the_other_children(self):
+        self.client.declare("q", visibility=3600)
+        worker = self.worker("--processes 2")
+        self.await_log("has started", 2)
+        self.write("app.py", "raise ImportError('half deployed')")
+        self.enqueue("crash")
+        self.await_log("status 1; replacing it")
+        self.write("app.py", APPLICATION)
+        self.await_log("has started", 3)
+        self.stop(worker)
+
+    def test_sys_exit_spares_the_jobs_of_other_queues(self):
+        self.client.declare("q", max_deliveries=1)
+        self.enqueue("hold", "other")
+        worker = self.worker()
+        [holding] = self.events("hold")
+        self.enqueue("leave")
+        self.broker.dead_letters("q", 1)
+        self.enqueue("quick")
+        self.events("quick")  # the replacement does not wait for the other job
+        self.write("gate")
+        self.await_end_of(holding)
+        self.broker.await_success("other")
+        self.assertEqual([event["pid"] for event in self.events("held")], [holding["pid"]])
+        self.stop(worker)
+
+
+class Retiring(Processes):
+    def test_a_job_above_the_memory_limit_runs_to_its_end_and_counts(self):
+        self.client.declare("q", max_deliveries=1)
+        self.enqueue("grow")
+        worker = self.worker("--max-memory 150MiB --concurrency 2 --grace 0s")
+        self.await_log("exceeds --max-memory")
+        self.enqueue("quick")
+        self.assertNotEqual(self.events("quick")[0]["pid"], self.events("grow")[0]["pid"])
+        self.write("gate")
+        self.assertIn("too large", self.broker.dead_letters("q", 1)[0].reason)
+        [grown] = self.events("grow")
+        self.await_end_of(grown)
+        self.stop(worker)
+
+    def test_a_hanging_job_ends_after_the_other_jobs(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=1)
+        self.enqueue("hold", "other")
+        worker = self.worker()
+        [holding] = self.events("hold")
+        self.enqueue("hold", gate="never")
+        self.events("hold", 2)
+        self.enqueue("quick")
+        self.assertNotEqual(self.events("quick")[0]["pid"], holding["pid"])
+        self.write("gate")
+        self.await_end_of(holding)
+        self.assertEqual([event["pid"] for event in self.events("held")], [holding["pid"]])
+        self.broker.await_success("other")
+        self.stop(worker)
+
+
+class Freezing(Processes):
+    def replaced(self, task, event, flags=""):
+        self.enqueue(task)
+        worker = self.worker(flags)
+        self.await_end_of(self.events(event)[0])
+        self.enqueue("quick")
+        self.events("quick")
+        self.stop(worker)
+
+    def test_a_task_blocks_the_event_loop(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=2)
+        self.replaced("block_loop", "block")
+
+    def test_a_task_holds_the_gil(self):
+        self.client.declare("q", visibility=3600)
+        self.replaced("freeze", "freeze", "--freeze-timeout 3s")

@@ -35,8 +35,8 @@ func (e *endpoint) status() queuewire.PushStatus {
 		s.Problem = fmt.Sprintf("the endpoint is unavailable (%s), so the jobs wait; the next attempt is in %v, or now with: fanfold queue resume %s", failure, next, e.Queue.Args())
 	case f.Alone:
 		s.Problem = fmt.Sprintf("only job %s can be tried, and it keeps failing (%s); the next attempt is in %v. If the job is the cause, cancel it", job, failure, next)
-	case f.Silent > 0 && f.Silent >= hangsAfter(f.Longest, e.Timeout()):
-		s.Problem = fmt.Sprintf("all slots have open requests, and the endpoint has not responded for %v; check whether its handler hangs, and lower --push-timeout", f.Silent.Round(time.Second))
+	case f.Blocked > 0 && f.Blocked >= hangsAfter(f.Longest, e.Timeout()):
+		s.Problem = fmt.Sprintf("all usable slots have open requests, and the endpoint has not responded for %v; check whether its handler hangs, and lower --push-timeout", f.Blocked.Round(time.Second))
 	case f.Silent > 0:
 		s.Notice = fmt.Sprintf("all slots have open requests, and none has ended for %v, so the other jobs wait; if the endpoint hangs, lower --push-timeout", f.Silent.Round(time.Second))
 	case f.Hanging > 0:

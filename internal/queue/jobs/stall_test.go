@@ -1,6 +1,8 @@
 package jobs
 
 import (
+	"cmp"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,3 +38,36 @@ func TestStallInLists(t *testing.T) {
 type onlyClock struct{ Cluster }
 
 func (onlyClock) Now() time.Time { return time.Now() }
+
+// The console's list shows each trouble once, and only if `queue list` agrees.
+func TestFailingAndStuckQueuesInLists(t *testing.T) {
+	retrying := queuewire.Counts{Delayed: 9, Retrying: 9}
+	running := queuewire.View{Counts: queuewire.Counts{Locked: 1}}
+	for _, c := range []struct {
+		view    queuewire.View
+		stuck   *queuewire.Standstill
+		advised advice.State
+		want    string
+	}{
+		{queuewire.View{Counts: retrying, Recent: queuewire.Recent{Failed: 9}}, nil, advice.Poison, "failing"},
+		{queuewire.View{Counts: retrying, Recent: queuewire.Recent{Failed: 9, Succeeded: 91}}, nil, advice.OK, ""},
+		{queuewire.View{Recent: queuewire.Recent{Died: true}}, nil, advice.OK, "jobs dying"},
+		{running, &queuewire.Standstill{}, advice.Stuck, "stuck"},
+		{running, nil, advice.Stuck, ""}, // its jobs may just be long
+	} {
+		s, err := StateOf(&queuewire.Described{
+			Queue: Queue{Topic: "q", Group: "q"}, Stuck: c.stuck, Partitions: []queuewire.Partition{{View: queuewire.Encode(c.view)}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		active := map[string]*advice.Advice{"q": {Type: "share", State: c.advised}}
+		var badges []string
+		for _, f := range Summarize(t.Context(), onlyClock{}, []QueueState{*s}, active)[0].Troubles {
+			badges = append(badges, f.Label())
+		}
+		if strings.Join(badges, ", ") != c.want || s.Status() != cmp.Or(c.want, "ok") {
+			t.Errorf("the badges are %q, and the status is %q; want %q", badges, s.Status(), c.want)
+		}
+	}
+}

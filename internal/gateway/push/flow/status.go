@@ -17,6 +17,8 @@ type Status struct {
 
 	// Silent is how long all slots have been busy without a response. It is 0 until that reaches maxPause.
 	Silent time.Duration
+	// Blocked is like Silent, but is also set while the last slot is kept free because the waiting jobs' key hangs.
+	Blocked time.Duration
 	// Longest is the duration of the slowest recent request that got a response. It is 0 before the first response.
 	Longest time.Duration
 	// Hanging counts the open requests of keys whose other jobs are being skipped.
@@ -55,6 +57,9 @@ func (f *Flow) Status(now time.Time) (s Status) {
 		if f.hangs(now, key) && now.Sub(f.skippedUntil) < maxPause {
 			s.Hanging += k.open
 		}
+	}
+	if s.Silent > 0 || s.Hanging > 0 && f.open >= f.Slots-1 {
+		s.Blocked = now.Sub(f.lastEnd)
 	}
 	// A short pause among successes, as at a rate limit, is not an outage.
 	failing := f.streak.failures > freeFailures && now.Sub(f.streak.began) > firstPause

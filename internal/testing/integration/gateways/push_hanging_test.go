@@ -125,13 +125,15 @@ func TestSilentEndpointIsAFindingUnlessItsJobsAreSlow(t *testing.T) {
 		first    time.Duration // how long the first job takes; 0: it hangs too
 		reported bool
 	}{
-		"it never responded":    {"", 0, true},
-		"it was fast":           {`,"push_timeout":"1h"`, time.Second, true},
-		"it was slow":           {"", 50 * time.Second, false},
-		"it has a long timeout": {`,"push_timeout":"1h"`, 0, false},
+		"it never responded":                {`,"concurrency":1`, 0, true},
+		"one key may not use the last slot": {`,"concurrency":2`, 0, true},
+		"slots are free":                    {"", 0, false},
+		"it was fast":                       {`,"concurrency":1,"push_timeout":"1h"`, time.Second, true},
+		"it was slow":                       {`,"concurrency":1`, 50 * time.Second, false},
+		"it has a long timeout":             {`,"concurrency":1,"push_timeout":"1h"`, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPush(t, 1, `,"concurrency":2`+c.settings, func(r *pushRig) {
+			withPush(t, 1, c.settings, func(r *pushRig) {
 				reported := func() bool {
 					return slices.ContainsFunc(r.Node(1).Local().Findings().Check(), func(f finding.Finding) bool { return f.Source == finding.Push })
 				}

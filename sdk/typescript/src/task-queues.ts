@@ -57,9 +57,9 @@ export async function ensureQueue(transport: Transport, queue: string, body: str
   }
 }
 
-/** Adds up the pauses between a job's attempts. The broker omits some configs that have their default. */
+/** Adds up the pauses between a job's attempts. The broker lists only explicitly set configs. */
 function retryPeriod(configs: Map<string, string>): number {
-  const attempts = Number(configs.get("share.delivery.count.limit") ?? -1); // the worker role sees no configs
+  const attempts = Number(configs.get("share.delivery.count.limit") ?? 5);
   if (attempts < 0) return Infinity;
   const first = Number(configs.get("fanfold.retry.backoff.ms") ?? 0);
   const longest = Number(configs.get("fanfold.retry.backoff.max.ms") ?? 3_600_000);
@@ -75,8 +75,8 @@ function retryPeriod(configs: Map<string, string>): number {
 }
 
 export async function warnOfShortRetries(transport: Transport, queue: string, signal: AbortSignal): Promise<void> {
-  const { configs } = await transport.call<{ configs: { name: string; value: string }[] | null }>("GET", queuePath(queue, undefined), undefined, { signal });
-  const period = retryPeriod(new Map(configs?.map(({ name, value }) => [name, value])));
+  const { configs } = await transport.call<{ configs: { name: string; value: string }[] }>("GET", queuePath(queue, undefined), undefined, { signal });
+  const period = retryPeriod(new Map(configs.map(({ name, value }) => [name, value])));
   if (period >= SHORT_RETRIES_MS) return;
   transport.warn(
     `queue "${queue}" retries a failed job for only ${Math.floor(period / 1000)} seconds, so a deploy or a short outage can turn jobs into ` +

@@ -112,6 +112,8 @@ func (m *member) findQueue(ctx context.Context) error {
 		switch {
 		case err == nil && len(leaders) > 0:
 			return m.outage.hopeless(nil, time.Now())
+		case errors.Is(err, kerr.UnknownTopicOrPartition) && m.mustExist && m.requireQueue(ctx) == nil:
+			// The queue was just created, and this node's metadata lags.
 		case err == nil, errors.Is(err, kerr.UnknownTopicOrPartition):
 			if m.mustExist {
 				return fmt.Errorf("%w: %w", ErrNoQueue, noTopic(m.queue))

@@ -66,7 +66,7 @@ func passes(err error) bool {
 func (m *member) setUpGroup(ctx context.Context) error {
 	spec := queuewire.Spec{Queue: queuewire.Queue{Topic: m.queue, Group: m.group}, Mode: queuewire.ForWorker}
 	if m.mustExist {
-		if err := m.requireQueue(ctx, spec); err != nil {
+		if err := m.requireQueue(ctx); err != nil {
 			return err
 		}
 	}
@@ -98,9 +98,9 @@ func (m *member) onlyWorker(err error) bool {
 // ErrNoQueue is the error of [Options.RequireQueue].
 var ErrNoQueue = errors.New("there is no such queue")
 
-// requireQueue returns ErrNoQueue if the spec would make a new queue.
-func (m *member) requireQueue(ctx context.Context, spec queuewire.Spec) error {
-	spec.DryRun = true
+// requireQueue returns ErrNoQueue if joining would make a new queue. The broker decides with current metadata.
+func (m *member) requireQueue(ctx context.Context) error {
+	spec := queuewire.Spec{Queue: queuewire.Queue{Topic: m.queue, Group: m.group}, Mode: queuewire.ForWorker, DryRun: true}
 	made, err := queuemake.Make(ctx, m.groups, spec)
 	if m.onlyWorker(err) || err == nil && !made.Existed {
 		return ErrNoQueue

@@ -95,6 +95,32 @@ func TestTasksStartDuringAnOutage(t *testing.T) {
 	})
 }
 
+// A worker may ask a node for the topic before that node has heard of the queue that another worker has just created.
+func TestTaskWorkerStartsWhileANodeLags(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster, c := startCluster(t, "jobs", 1)
+		for round := range 9 {
+			cluster.Net.HealAll()
+			for from := range 3 {
+				cluster.Net.Slow(cluster.Net.Host(from+1), cluster.Net.Host(round%3+1), 200*time.Millisecond)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			var workers sync.WaitGroup
+			for range 4 {
+				tasks := client.NewTasks(c, client.TasksConfig{})
+				emailTask(fmt.Sprint("new-", round)).Handle(tasks, deliver)
+				workers.Go(func() {
+					if err := tasks.Work(ctx, client.Options{}); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			workers.Wait()
+			cancel()
+		}
+	})
+}
+
 // BenchmarkTaskWorker compares a task with a plain handler that decodes the same JSON.
 func BenchmarkTaskWorker(b *testing.B) {
 	for _, kind := range []string{"plain", "task"} {

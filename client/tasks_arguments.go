@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync"
 	"unicode/utf8"
 )
 
@@ -15,6 +16,20 @@ func invalidArguments(task string, cause error) error {
 }
 
 var errNoObject = errors.New("the job's value is not a JSON object")
+
+// strictDecoder reads the values of successive jobs as one stream, because a new json.Decoder for each job would
+// double the memory that a worker allocates.
+type strictDecoder struct {
+	*json.Decoder
+	input bytes.Reader
+}
+
+var strictDecoders = sync.Pool{New: func() any {
+	d := &strictDecoder{}
+	d.Decoder = json.NewDecoder(&d.input)
+	d.DisallowUnknownFields()
+	return d
+}}
 
 // decodeArguments refuses unknown fields. During a deploy, an old worker would otherwise drop a new argument,
 // and acknowledge a job that it has done wrongly.
@@ -26,14 +41,18 @@ func decodeArguments(value []byte, args any) error {
 	if value[0] != '{' {
 		return errNoObject
 	}
-	d := json.NewDecoder(bytes.NewReader(value))
-	d.DisallowUnknownFields()
+	d, _ := strictDecoders.Get().(*strictDecoder)
+	d.input.Reset(value)
+	end := d.InputOffset() + int64(len(value))
 	if err := d.Decode(args); err != nil {
 		return err
 	}
-	if d.InputOffset() != int64(len(value)) {
+	if d.InputOffset() != end {
 		return errNoObject
 	}
+	// After an error the decoder is dropped, because it may hold the rest of this job.
+	d.input.Reset(nil)
+	strictDecoders.Put(d)
 	return nil
 }
 

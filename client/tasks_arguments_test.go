@@ -67,5 +67,9 @@ func FuzzTaskArguments(f *testing.F) {
 		if err := decodeArguments([]byte(value), new(richArguments)); err == nil && !isObject {
 			t.Errorf("%q was accepted", value)
 		}
+		var next richArguments
+		if err := decodeArguments([]byte(`{"Number":7}`), &next); err != nil || next.Number != 7 {
+			t.Errorf("after %q, the next job is %+v, %v", value, next, err)
+		}
 	})
 }

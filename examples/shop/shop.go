@@ -21,26 +21,32 @@ type Order struct {
 	Email string `json:"email"`
 }
 
+// The tasks are commands for one service, whereas an order is an event for any number of services.
+var (
+	sendReceipt = client.Task[Order]{Name: "send_receipt", Queue: "mail"}
+	reportSales = client.Task[struct{}]{Name: "report_sales", Queue: "reports"}
+)
+
 // shop has all services in one process. Each could be a program on a machine of its own.
 type shop struct {
 	client *client.Client
+	tasks  *client.Tasks
 	log    *slog.Logger
 	cents  atomic.Int64 // sales since the last report
 }
 
 // declare creates what is missing, so it is safe at each start.
 func (s *shop) declare(ctx context.Context) error {
-	// Three queues on one topic: each gets every order, and has dead letters of its own.
-	for _, group := range []string{"inventory", "analytics", "mail"} {
+	// Two queues on one topic: each gets every order, and has dead letters of its own.
+	for _, group := range []string{"inventory", "analytics"} {
 		configs := map[string]string{"errors.deadletterqueue.topic.name": "dlq." + group}
-		if err := s.client.CreateQueue(ctx, "orders", client.QueueOptions{Group: group, Configs: configs}); err != nil {
+		if err := s.client.CreateQueue(ctx, "orders", client.QueueOptions{Group: group, RetryFor: 8 * time.Hour, Configs: configs}); err != nil {
 			return err
 		}
 	}
-	if err := s.client.CreateQueue(ctx, "reports", client.QueueOptions{}); err != nil {
-		return err
-	}
-	_, err := s.client.Schedules().Create(ctx, client.Schedule{Name: "nightly-report", Topic: "reports", Cron: "0 2 * * *"})
+	// The queues of tasks are created on first use. The short backoff lets you watch a retry.
+	s.tasks = client.NewTasks(s.client, client.TasksConfig{Queues: map[string]client.QueueOptions{"mail": {Backoff: time.Second}}})
+	_, err := s.tasks.Schedule(ctx, client.Schedule{Name: "nightly-report", Cron: "0 2 * * *"}, reportSales.Prepare(struct{}{}))
 	return err
 }
 
@@ -57,8 +63,9 @@ func (s *shop) run(ctx context.Context, every time.Duration) error {
 	work("orders", "inventory", s.pack("south"))
 	// A job can come twice, and a sale must count once.
 	work("orders", "analytics", client.Idempotent(client.NewMemoryStore(10_000), client.Handle(s.count)))
-	work("orders", "mail", client.Handle(s.mail))
-	work("reports", "reports", s.report)
+	sendReceipt.Handle(s.tasks, s.mail)
+	reportSales.Handle(s.tasks, s.report)
+	services.Go(func() { fail(s.tasks.Work(running, client.Options{})) })
 	fail(s.sell(running, every))
 
 	services.Wait() // jobs that have begun are finished
@@ -80,6 +87,9 @@ func (s *shop) sell(ctx context.Context, every time.Duration) error {
 			return err
 		}
 		if err := s.client.Publish(ctx, m); err != nil {
+			return err
+		}
+		if _, err := sendReceipt.Enqueue(ctx, s.tasks, order); err != nil {
 			return err
 		}
 		if id == 8 { // so that you need not wait for the night
@@ -119,7 +129,7 @@ func (s *shop) mail(_ context.Context, o Order, m *client.Message) error {
 	return nil
 }
 
-func (s *shop) report(context.Context, *client.Message) error {
+func (s *shop) report(context.Context, struct{}, *client.Message) error {
 	s.log.Info("report: sales since the last one", "cents", s.cents.Swap(0))
 	return nil
 }

@@ -50,7 +50,7 @@ func TestShop(t *testing.T) {
 		await(pattern, logged)
 	}
 	console := await(`http://127\.0\.0\.1:\d+`, logged)
-	await(`is no address`, func() ([]byte, error) { return get(ctx, console+"/jobs?topic=orders&group=mail&state=dead") })
+	await(`is no address`, func() ([]byte, error) { return get(ctx, console+"/jobs?topic=mail&group=mail&state=dead") })
 	await(`nightly-report`, func() ([]byte, error) { return get(ctx, console+"/schedules") })
 }
 

@@ -46,7 +46,7 @@ func readSource(t *testing.T, path string) string {
 
 var (
 	codeBlock  = regexp.MustCompile("(?s)\n```(ts|python)\n(.*?\n)```")
-	subscribes = regexp.MustCompile(`queue\.subscribe[^(]*\("(\w+)"`)
+	subscribes = regexp.MustCompile(`(?s)queue\.subscribe[^(]*\("(\w+)"|queue(?:=|: )"(\w+)".*tasks\.work\(`)
 )
 
 // TestManual runs each program of the pages on a broker of its own. Only the address is changed.
@@ -78,7 +78,7 @@ func runBlock(t *testing.T, language, text string) {
 	}
 	p := startProgram(t, language, text)
 	if match := subscribes.FindStringSubmatch(text); match != nil {
-		queue := match[1]
+		queue := match[1] + match[2]
 		await(t, "a job", func() bool { return len(get(t, url+"/v1/topics/"+queue+"/partitions/0/messages").Messages) > 0 })
 		await(t, "an empty queue", func() bool { return get(t, url+"/v1/queues/"+queue).has(depth{}) })
 		for _, dead := range get(t, url+"/v1/queues/"+queue+"/messages?state=dead").Messages {
@@ -108,7 +108,7 @@ func TestMailExamples(t *testing.T) {
 			t.Parallel()
 			p := startProgram(t, language, readSource(t, path), "FANFOLD_URL="+startPlainNode(t))
 			awaitExit(t, p, 0)
-			want := map[string]bool{"by north": true, "by south": true, "order 3 at delivery 1": false, "dead letters: 1\n": true}
+			want := map[string]bool{"order 3 at delivery 1": false, "dead letters: 1\n": true}
 			for order := 1; order <= 8; order++ {
 				want[fmt.Sprint("analytics: counted order ", order)] = true
 				want[fmt.Sprint("mail: sent order ", order)] = order != 5

@@ -181,6 +181,7 @@ func (c *cluster) send(t *testing.T, user, method, url, body string) (status int
 type answer struct {
 	Ready, Locked, Delayed *int // nil: not known now
 	Messages               []record
+	Configs                []struct{ Name, Value string }
 	State                  string // of a job
 	History                queuewire.History
 	Until                  int64 // the end of a running job's lock, in Unix milliseconds

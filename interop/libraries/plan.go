@@ -31,6 +31,9 @@ type Plan struct {
 	Middleware bool `json:"middleware,omitempty"`
 	// Target is the topic to which Forward publishes.
 	Target string `json:"target,omitempty"`
+	// TaskName makes Publish, PublishTx, Stream and Work use the library's named tasks in place of plain jobs.
+	// The fields of a Task are then the arguments. Only Work registers the handler.
+	TaskName string `json:"task_name,omitempty"`
 	// Steps are the calls that Manage makes.
 	Steps []Step `json:"steps,omitempty"`
 }
@@ -39,7 +42,8 @@ type Plan struct {
 type Verb string
 
 const (
-	// Declare declares the queue with priorities and a dedup window of an hour. It prints "depth READY LOCKED".
+	// Declare declares the queue with priorities, and with a dedup window and a retry period of an hour.
+	// It prints "depth READY LOCKED".
 	Declare Verb = "declare"
 	// Publish publishes the messages one by one.
 	Publish Verb = "publish"
@@ -61,6 +65,10 @@ const (
 	// Forward handles jobs with any value until SIGTERM. For each it publishes the text "forwarded" to Target, with the
 	// job's key, the job's headers passed on as a whole, and no id. It then prints "forwarded KEY".
 	Forward Verb = "forward"
+	// EnqueueBatch enqueues the messages as calls of TaskName, all at once.
+	EnqueueBatch Verb = "enqueue-batch"
+	// ScheduleTask creates a schedule, named after the queue, that enqueues the first message every 29 February.
+	ScheduleTask Verb = "schedule-task"
 	// Manage makes the calls in Steps, in order. The first error ends the driver.
 	Manage Verb = "manage"
 )

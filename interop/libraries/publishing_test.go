@@ -55,6 +55,7 @@ func publishBatch(s *stage) {
 // Declaring a queue again disturbs no job, and a second group gets all jobs too.
 func declareAndFanOut(s *stage) {
 	s.finish(Plan{Verb: Declare})
+	s.equal("the retries", s.retrySettings(), "14 1000")
 	s.put(Task{Name: "a"}, Task{Name: "b"}, Task{Name: "c"})
 	s.takeValues(1)
 	s.awaitDepth(depth{ready: 2, locked: 1})

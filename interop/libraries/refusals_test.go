@@ -19,7 +19,7 @@ func (s *stage) awaitError(p *proctest.Process, cause string) {
 // refusesBoth tries a plan for publishing and for working.
 func (s *stage) refusesBoth(plan Plan, cause string) {
 	s.Helper()
-	plan.Messages = []Message{{Text: "refused"}}
+	plan.Messages = []Message{{Task: &Task{Name: "refused"}}}
 	for _, plan.Verb = range []Verb{Publish, Work} {
 		s.awaitError(s.drive(plan), cause)
 	}

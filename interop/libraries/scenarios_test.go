@@ -14,6 +14,8 @@ var (
 	}
 	// Python runs and stops async handlers in another way than plain ones.
 	allHandlers = append(slices.Clone(all), library{"python-async", []string{python, "drivers/driver.py", "--async"}})
+	// These use named tasks in place of plain jobs.
+	allTasks = withTasks(all)
 	// Only these take jobs over HTTP. Go uses Kafka's protocol.
 	overHTTP = all[1:]
 	// Python has several drivers for PostgreSQL. Its plain driver uses psycopg 3.
@@ -35,7 +37,7 @@ var scenarios = []struct {
 	fault     syscall.Signal // in place of run: what a node gets in a failover
 }{
 	{name: "silent-node", libraries: all, fault: syscall.SIGSTOP},
-	{name: "killed-node", libraries: all, fault: syscall.SIGKILL},
+	{name: "killed-node", libraries: slices.Concat(all, allTasks), fault: syscall.SIGKILL},
 	{name: "late-crashes", libraries: all, run: lateCrashes},
 	{name: "limited-pause", libraries: all, run: limitedPause},
 	{name: "crashing-job", libraries: all, run: crashingJob},
@@ -76,6 +78,17 @@ var scenarios = []struct {
 	{name: "publish-batch", libraries: all, run: publishBatch},
 	{name: "declare", libraries: all, run: declareAndFanOut},
 	{name: "token-and-traceparent", libraries: all, run: tokenAndTrace},
+	{name: "task-languages", libraries: allTasks, run: tasksAcrossLanguages},
+	{name: "task-bulk", libraries: allTasks, run: tasksInBulk},
+	{name: "task-schedule", libraries: allTasks, run: scheduledTask},
+	{name: "task-outbox", libraries: allTasks, run: tasksByOutbox},
+	{name: "task-deploy", libraries: allTasks, run: rollingDeploy},
+	{name: "task-invalid", libraries: allTasks, run: invalidTasks},
+	{name: "task-new-queue", libraries: allTasks, run: newTaskQueue},
+	{name: "task-existing-queue", libraries: allTasks, run: existingTaskQueue},
+	{name: "task-answers", libraries: allTasks, run: answers},
+	{name: "task-sigterm", libraries: allTasks, run: terminatedWorker},
+	{name: "task-certificate", libraries: allTasks, run: untrustedCertificate},
 	{name: "wrong-password", libraries: all, run: wrongPassword},
 	{name: "untrusted-certificate", libraries: all, run: untrustedCertificate},
 	{name: "missing-right", libraries: all, run: missingRight},

@@ -55,9 +55,9 @@ func (s *stage) call(request, body string) answer {
 
 // put publishes tasks without the library.
 func (s *stage) put(tasks ...Task) {
-	var messages []map[string]string
+	var messages []map[string]any
 	for _, task := range tasks {
-		messages = append(messages, map[string]string{"id": task.Name, "key": task.Name, "value": s.json(task)})
+		messages = append(messages, rawJob(task.Name, s.library.taskName(), s.json(task)))
 	}
 	s.call("POST /topics/Q/batch", s.json(map[string]any{"messages": messages}))
 }
@@ -82,6 +82,7 @@ func (s *stage) drive(plan Plan) *proctest.Process {
 	plan.Brokers = s.cluster.brokers
 	plan.CA = cmp.Or(plan.CA, s.cluster.ca())
 	plan.Queue = s.queue
+	plan.TaskName = cmp.Or(plan.TaskName, s.library.taskName())
 	plan.Concurrency = max(plan.Concurrency, 1)
 	if plan.Token == "" {
 		users := map[Verb]string{Declare: admin, Work: worker, WorkBatches: worker, Inspect: worker, Forward: admin, Manage: admin}

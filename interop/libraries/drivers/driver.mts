@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BatchError, Fanfold, FanfoldError, type Job, type Middleware, publishTx, Reject, RetryAfter, Snooze } from "fanfold";
+import { BatchError, Fanfold, FanfoldError, type Job, type Middleware, publishTx, Reject, RetryAfter, Snooze, type TaskOptions, Tasks } from "fanfold";
 import pg from "pg";
 
 type Task = { name: string; do?: string; gate: string; failures?: number; sleep_ms?: number; middleware?: string };
@@ -18,13 +18,35 @@ const plan = JSON.parse(process.argv[2]);
 const { urls, user, password, password_file: passwordFile, token, queue, group, concurrency } = plan;
 const client = new Fanfold({ urls, user, password, passwordFile, token, tls: { ca: readFileSync(plan.ca) }, traceparent: () => plan.traceparent });
 
+function parse(json: Record<string, unknown>): object {
+  assert.equal(typeof json.name, "string");
+  for (const name of Object.keys(json)) assert.match(name, /^(name|do|gate|failures|sleep_ms)$/);
+  return json;
+}
+
+const tasks = new Tasks(client, { outboxTable: plan.table });
+const named = plan.task_name ? tasks.define(plan.task_name, { queue, parse }) : undefined;
+
+function send(data: object, options: TaskOptions) {
+  return named ? named.using(options).enqueue(data) : client.publish(queue, data, options);
+}
+
+function sendTx(db: pg.Client, data: object, options: TaskOptions) {
+  return named ? named.using(options).enqueueTx(db, data) : publishTx(db, queue, data, { ...options, table: plan.table });
+}
+
+function prepare(planned: Planned) {
+  const { data, ...options } = message(planned);
+  return named!.using(options).prepare(data as Task);
+}
+
 function message({ task, text, bytes, key, id, delay, priority }: Planned) {
   return { data: task ?? text ?? Buffer.from(bytes ?? "", "base64"), key, id, delay: delay && delay * 1000, priority };
 }
 
 async function publishAndReport(name: string, id?: string) {
   try {
-    await client.publish(queue, { name }, { key: name, id });
+    await send({ name }, { key: name, id });
     console.log(`stored ${name}`);
   } catch (error) {
     if (!(error instanceof FanfoldError) || error.code !== "uncertain") throw error;
@@ -128,12 +150,12 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
 
 const verbs: Record<string, () => Promise<void>> = {
   async declare() {
-    await client.declare(queue, { group, priorities: true, dedupWindow: HOUR, ifDeleted: plan.if_deleted });
+    await client.declare(queue, { group, priorities: true, dedupWindow: HOUR, retryFor: HOUR, ifDeleted: plan.if_deleted });
     const depth = await client.depth(queue, { group });
     console.log(`depth ${depth.ready} ${depth.locked}`);
   },
   async publish() {
-    for (const { data, ...options } of plan.messages.map(message)) await client.publish(queue, data, options);
+    for (const { data, ...options } of plan.messages.map(message)) await send(data, options);
   },
   async "publish-batch"() {
     try {
@@ -151,7 +173,7 @@ const verbs: Record<string, () => Promise<void>> = {
     try {
       for (const end of ["ROLLBACK", "COMMIT"]) {
         await db.query("BEGIN");
-        for (const { data, ...options } of plan.messages.map(message)) await publishTx(db, queue, data, { ...options, table: plan.table });
+        for (const { data, ...options } of plan.messages.map(message)) await sendTx(db, data, options);
         await db.query(end);
       }
       await assert.rejects(publishTx(db, queue, "outside a transaction", { table: plan.table }), /no transaction/);
@@ -170,7 +192,17 @@ const verbs: Record<string, () => Promise<void>> = {
   },
   inspect: () => client.subscribe(queue, inspect),
   forward: () => client.subscribe(queue, forward),
-  work: () => client.subscribe(queue, handle, { group, concurrency, grace: plan.grace_ms, middleware }),
+  async "enqueue-batch"() {
+    await tasks.enqueueBatch(plan.messages.map(prepare));
+  },
+  async "schedule-task"() {
+    await tasks.declareSchedule(queue, named!.prepare(plan.messages[0].task), { cron: "0 3 29 2 *" });
+  },
+  work() {
+    if (!named) return client.subscribe(queue, handle, { group, concurrency, grace: plan.grace_ms, middleware });
+    named.handle((args, job) => handle(Object.assign(job, { data: args as Task })));
+    return tasks.work({ concurrency, grace: plan.grace_ms });
+  },
   "work-batches": () => client.subscribeBatch(queue, handleBatch, { batchSize: 10 }),
 };
 

@@ -30,6 +30,8 @@ from fanfold import (
     Reject,
     RetryAfter,
     Snooze,
+    Tasks,
+    current_job,
     publish_tx,
     publish_tx_async,
 )
@@ -281,10 +283,10 @@ def database_url(driver: str) -> str:
     return PLAN["database"].replace("postgres:", f"postgresql+{driver}:", 1)
 
 
-def stream(client: Fanfold) -> None:
+def stream(send: Callable) -> None:
     def publish(name: str, job_id: str | None) -> None:
         try:
-            client.publish(QUEUE, {"name": name}, key=name, id=job_id)
+            send({"name": name}, key=name, id=job_id)
             say("stored", name)
         except FanfoldError as error:
             if error.code != "uncertain":
@@ -303,7 +305,8 @@ def run() -> None:
     with Fanfold(PLAN["urls"], **connection()) as client:
         match PLAN["verb"]:
             case "declare":
-                client.declare(QUEUE, group=GROUP, priorities=True, dedup_window=HOUR, if_deleted=PLAN.get("if_deleted"))
+                if_deleted = PLAN.get("if_deleted")
+                client.declare(QUEUE, group=GROUP, priorities=True, dedup_window=HOUR, retry_for=HOUR, if_deleted=if_deleted)
                 depth = client.depth(QUEUE, group=GROUP)
                 say("depth", depth.ready, depth.locked)
             case "publish":
@@ -316,7 +319,7 @@ def run() -> None:
             case "publish-tx":
                 fill_outbox(DRIVER)
             case "stream":
-                stream(client)
+                stream(lambda data, **options: client.publish(QUEUE, data, **options))
             case "work":
                 client.subscribe(QUEUE, handle, **work_options(plain_layer))
             case "inspect":
@@ -330,6 +333,38 @@ def run() -> None:
                 client.subscribe_batch(QUEUE, handle_batch, batch_size=10)
 
 
+def handle_task(name: str, do: str = "", gate: str = "", failures: int = 0, sleep_ms: int = 0) -> None:
+    job = current_job()
+    job.data = {"name": name, "do": do, "gate": gate, "failures": failures, "sleep_ms": sleep_ms}
+    handle(job)
+
+
+def run_tasks() -> None:
+    with Fanfold(PLAN["urls"], **connection()) as client:
+        tasks = Tasks(client, outbox_table=PLAN.get("table", "fanfold_outbox"))
+        define = tasks.task if PLAN["verb"] == "work" else tasks.remote
+        task = define(queue=QUEUE, name=PLAN["task_name"])(handle_task)
+        calls = [(task.using(**options_of(message)), message["task"]) for message in PLAN.get("messages", ())]
+        match PLAN["verb"]:
+            case "publish":
+                for configured, arguments in calls:
+                    configured.enqueue(**arguments)
+            case "publish-tx":
+                with importlib.import_module(DRIVER).connect(PLAN["database"]) as db:
+                    for end in (db.rollback, db.commit):
+                        for configured, arguments in calls:
+                            configured.enqueue_tx(db, **arguments)
+                        end()
+            case "enqueue-batch":
+                tasks.enqueue_batch(configured.prepare(**arguments) for configured, arguments in calls)
+            case "schedule-task":
+                tasks.declare_schedule(QUEUE, task.prepare(**PLAN["messages"][0]["task"]), cron="0 3 29 2 *")
+            case "stream":
+                stream(lambda data, **options: task.using(**options).enqueue(**data))
+            case "work":
+                tasks.work(concurrency=PLAN["concurrency"], grace=GRACE)
+
+
 async def work_async() -> None:
     async with AsyncFanfold(PLAN["urls"], **connection()) as client:
         await client.subscribe(QUEUE, handle_async, **work_options(async_layer))
@@ -338,6 +373,8 @@ async def work_async() -> None:
 try:
     if sys.argv[1] == "--async":
         asyncio.run(work_async())
+    elif "task_name" in PLAN:
+        run_tasks()
     else:
         run()
 except FanfoldError as failure:

@@ -31,6 +31,7 @@ const pause = 100 * time.Millisecond
 type driver struct {
 	libraries.Plan
 	client *client.Client
+	tasks  *client.Tasks
 }
 
 func main() {
@@ -49,6 +50,7 @@ func run() error {
 		return err
 	}
 	defer d.client.Close()
+	d.tasks = client.NewTasks(d.client, client.TasksConfig{Outbox: client.Outbox{Table: d.Table}})
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": d.Traceparent})
@@ -72,10 +74,18 @@ func run() error {
 		return nil
 	case libraries.PublishTx:
 		return d.publishTx(ctx)
+	case libraries.EnqueueBatch:
+		return d.enqueueBatch(ctx)
+	case libraries.ScheduleTask:
+		return d.scheduleTask(ctx)
 	case libraries.Stream:
 		return d.stream(ctx)
 	case libraries.WorkBatches:
 		return d.client.SubscribeBatch(ctx, d.Queue, handleBatch, options)
+	}
+	if d.TaskName != "" {
+		d.task(libraries.Message{}).Handle(d.tasks, handle)
+		return d.tasks.Work(ctx, options)
 	}
 	return d.client.Subscribe(ctx, d.Queue, client.Handle(handle), options)
 }
@@ -100,7 +110,7 @@ func (d *driver) connect() error {
 }
 
 func (d *driver) declare(ctx context.Context) error {
-	if err := d.client.CreateQueue(ctx, d.Queue, client.QueueOptions{Group: d.Group, Priorities: true, DedupWindow: time.Hour}); err != nil {
+	if err := d.client.CreateQueue(ctx, d.Queue, client.QueueOptions{Group: d.Group, Priorities: true, DedupWindow: time.Hour, RetryFor: time.Hour}); err != nil {
 		return err
 	}
 	depth, err := d.client.Depth(ctx, d.Queue, d.Group)
@@ -124,7 +134,7 @@ func (d *driver) message(from libraries.Message) client.Message {
 
 func (d *driver) publish(ctx context.Context) error {
 	for _, m := range d.Messages {
-		if err := d.client.Publish(ctx, d.message(m)); err != nil {
+		if err := d.send(ctx, m); err != nil {
 			return err
 		}
 	}
@@ -143,7 +153,7 @@ func (d *driver) publishTx(ctx context.Context) error {
 			return err
 		}
 		for _, m := range d.Messages {
-			if err := (client.Outbox{Table: d.Table}).PublishTx(ctx, tx, d.message(m)); err != nil {
+			if err := d.sendTx(ctx, tx, m); err != nil {
 				return err
 			}
 		}
@@ -169,7 +179,7 @@ func (d *driver) publishBatch(ctx context.Context) {
 func (d *driver) stream(ctx context.Context) error {
 	results := make(chan error)
 	publish := func(name, id string) {
-		err := d.client.Publish(ctx, d.message(libraries.Message{Task: &libraries.Task{Name: name}, Key: name, ID: id}))
+		err := d.send(ctx, libraries.Message{Task: &libraries.Task{Name: name}, Key: name, ID: id})
 		if err == nil { // without a deadline it is never uncertain
 			fmt.Println("stored", name)
 		}

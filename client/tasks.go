@@ -12,8 +12,6 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-const headerTask = "fanfold.task"
-
 var taskName = regexp.MustCompile(`^\w[\w.-]{0,199}$`)
 
 // Task names a kind of job, and the type of its arguments. Args is usually a struct, and must encode as a JSON object.
@@ -77,6 +75,16 @@ func NewTasks(c *Client, config TasksConfig) *Tasks {
 	return &Tasks{client: c, config: config}
 }
 
+// taskOf returns the name of a job's task, or "". The last header counts, as it does in the other libraries.
+func taskOf(m *Message) string {
+	for _, h := range slices.Backward(m.Headers) {
+		if h.Key == queuewire.HeaderTask {
+			return string(h.Value)
+		}
+	}
+	return ""
+}
+
 func (t Task[Args]) check() error {
 	if !taskName.MatchString(t.Name) {
 		return fmt.Errorf("invalid task name %q: use 1 to 200 letters, digits, underscores, and (except at the start) dots and hyphens", t.Name)
@@ -109,7 +117,7 @@ func (t Task[Args]) Prepare(args Args) TaskCall {
 	}
 	// Publishing keeps only the first content type.
 	m.Headers = append([]Header{{Key: headerContent, Value: []byte("application/json")}}, o.Headers...)
-	m.SetHeader(headerTask, t.Name)
+	m.SetHeader(queuewire.HeaderTask, t.Name)
 	return TaskCall{message: m, err: m.check()}
 }
 
@@ -224,7 +232,7 @@ func (ts *Tasks) Recorded() []Message {
 // It panics if they cannot be decoded.
 func (t Task[Args]) Recorded(recorder *Tasks) (all []Args) {
 	for _, m := range recorder.Recorded() {
-		if m.Header(headerTask) != t.Name {
+		if taskOf(&m) != t.Name {
 			continue
 		}
 		var args Args

@@ -59,7 +59,7 @@ func (ts *Tasks) dispatcher() (Handler, []string) {
 	defer ts.mu.Unlock()
 	handlers := maps.Clone(ts.mu.handlers) // so that jobs need no lock
 	return func(ctx context.Context, m *Message) error {
-		name := m.Header(headerTask)
+		name := taskOf(m)
 		if handler := handlers[name]; handler != nil {
 			return handler(ctx, m)
 		}

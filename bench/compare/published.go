@@ -19,7 +19,7 @@ var published = []string{
 	"everyday-cluster", "jobs-latency-cluster", "jobs-cluster", "perftest-cluster",
 	"cluster-queue", "amqp-1-cluster", "amqp-worker-cluster", "amqp-prefetch-cluster",
 	"queue-http", "sqs-single-cluster", "amqp-backlogs", "amqp-fanout", "partitions-idle-400", "partitions-idle", "queues-start",
-	"library-typescript", "library-python", "library-python-tasks", "amqp-declare", "amqp-1", "amqp-worker", "amqp-workers-8", "everyday", "jobs",
+	"library-typescript", "library-python", "amqp-declare", "amqp-1", "amqp-worker", "amqp-workers-8", "everyday", "jobs",
 
 	// Each workload also warms Kafka up for the next. A heavy load does that much faster than a light one.
 	"queue-single", "queue-latency", "exchange-64", "stream-latency", "latency-1k",

@@ -185,10 +185,11 @@ class Outbox(InProcess):
     def test_only_committed_tasks_run(self):
         database = os.environ["DATABASE_URL"]
         address, url = self.serve()
-        outbox = ["--database", database, "--table", "tasks.outbox"]
+        table = f"tasks.outbox_{secrets.token_hex(4)}"  # an outbox stays bound to its first broker
+        outbox = ["--database", database, "--table", table]
         self.exits(self.start("outbox", "init", *outbox, program=BINARY), 0)
         self.client.close()  # any request would now fail
-        _, bill = self.application(outbox_table="tasks.outbox")
+        _, bill = self.application(outbox_table=table)
         with psycopg.connect(database) as connection:
             bill.using(key="rolled back").enqueue_tx(connection, DAY)
             connection.rollback()

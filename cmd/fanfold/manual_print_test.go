@@ -90,7 +90,8 @@ var ofFanfold = regexp.MustCompile(`(?:^|[\s/(])(?:fanfold|go run \./cmd/fanfold
 // does.
 func argumentsOf(text string) (all [][]string) {
 	text = strings.ReplaceAll(text, "\\\n", " ")
-	text = strings.ReplaceAll(text, "-n fanfold ", "") // kubectl's namespace
+	text = strings.ReplaceAll(text, "-n fanfold ", "")        // kubectl's namespace
+	text = strings.ReplaceAll(text, "python -m fanfold ", "") // the Python library's command
 	text = regexp.MustCompile(`'[^']*'`).ReplaceAllStringFunc(text, func(quoted string) string {
 		return strings.NewReplacer(" ", "_", "|", "_", "#", "_", ";", "_", "'", "").Replace(quoted)
 	})

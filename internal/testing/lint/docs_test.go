@@ -142,7 +142,8 @@ func TestDocumentedCommandsExist(t *testing.T) {
 		if document == "deploy/README.md" {
 			continue // its commands stand behind other programs: a test of cmd/fanfold parses them
 		}
-		for _, match := range command.FindAllStringSubmatch(codeOf(readText(t, document)), -1) {
+		text := strings.ReplaceAll(codeOf(readText(t, document)), "python -m fanfold ", "") // the Python library's command
+		for _, match := range command.FindAllStringSubmatch(text, -1) {
 			words := strings.Fields(match[1])
 			if !verbs[words[0]] {
 				t.Errorf("%s: %q: there is no verb %q", document, match[0], words[0])
@@ -234,6 +235,7 @@ var notOurs = []string{
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
 	"fanfold.priority", "fanfold.ttl",
 	"job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
+	"fanfold.task", "fanfold.testing", "django.tasks", "context.attempt", // of tasks
 	"conf.d", "nginx.conf",
 	"confirms.level", "fanfold.feature.level", // of the protocol between nodes, and of UpdateFeatures
 	"fanfold.id", "fanfold.origin", "fanfold.redriven", "fanfold.schedule", "fanfold.schedule.tick",

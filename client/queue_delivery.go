@@ -36,6 +36,8 @@ func (o *QueueOptions) typedFields() (fields []typedField, _ error) {
 		return nil, fmt.Errorf("QueueOptions.MaxBackoff is %v; it must be at least 1ms, and at least QueueOptions.Backoff", o.MaxBackoff)
 	case o.MaxRunningTime > 0 && o.MaxRunningTime < time.Millisecond:
 		return nil, fmt.Errorf("QueueOptions.MaxRunningTime is %v; it can be 1ms or more, or negative for none", o.MaxRunningTime)
+	case o.ReplaceWaiting > 0 && o.ReplaceWaiting < time.Millisecond:
+		return nil, fmt.Errorf("QueueOptions.ReplaceWaiting is %v; it can be 1ms or more, or negative to turn it off", o.ReplaceWaiting)
 	case o.Start < 0 || o.Start > StartNow:
 		return nil, errors.New("QueueOptions.Start is neither StartOldest nor StartNow")
 	}
@@ -50,6 +52,7 @@ func (o *QueueOptions) typedFields() (fields []typedField, _ error) {
 	add(o.Backoff != 0, "Backoff", setting.Backoff, millis(o.Backoff))
 	add(o.MaxBackoff != 0, "MaxBackoff", setting.MaxBackoff, millis(o.MaxBackoff))
 	add(o.MaxRunningTime != 0, "MaxRunningTime", setting.MaxRunningTime, millis(o.MaxRunningTime))
+	add(o.ReplaceWaiting != 0, "ReplaceWaiting", setting.ReplaceWaiting, millis(o.ReplaceWaiting))
 	add(o.PushGrace != 0, "PushGrace", setting.PushGrace, millis(o.PushGrace))
 	add(o.OrderByKey, "OrderByKey", setting.Order, "key")
 	add(o.Start == StartOldest, "Start", setting.Reset, "earliest")

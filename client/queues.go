@@ -35,6 +35,9 @@ type QueueOptions struct {
 	// DedupWindow has only one of the messages with the same ID delivered, if they are published within
 	// that time. A negative time turns that off.
 	DedupWindow time.Duration
+	// ReplaceWaiting lets a new message replace the one with its key that has not started yet, until the key has waited
+	// this long. It turns on order by key. A negative value turns it off.
+	ReplaceWaiting time.Duration
 	// MaxRunningTime is how long a handler may work on a message. Then the delivery has failed, and the handler's
 	// context ends with [ErrRanTooLong]. Unlike [Options.Timeout], it holds for all workers, and also if a handler
 	// ignores its context. A negative time removes the limit.

@@ -141,7 +141,19 @@ func (c *CreateQueue) validate(i *Image) error {
 	if i.NumQueues() >= maxQueues {
 		return protocol.Errorf(kerr.PolicyViolation, "the cluster has %d queues, which is the limit; delete some that are not used", i.NumQueues())
 	}
-	return invalidConfig(configs.ValidateGroup(c.Queue.Configs))
+	return i.groupConfigsError(c.Queue.Configs)
+}
+
+// replacementLevel is the feature level from which a queue can replace waiting jobs. Release 0.6 does not know the config.
+const replacementLevel = 14
+
+// groupConfigsError returns why a group or queue cannot have these configs, or nil.
+func (i *Image) groupConfigsError(own map[string]string) error {
+	if _, set := own[setting.ReplaceWaiting]; set && i.FeatureLevel() < replacementLevel {
+		return protocol.Errorf(kerr.PolicyViolation, "replacing waiting jobs needs feature level %d, and the cluster is at %d: upgrade all nodes, and finalize the upgrade if it is held",
+			replacementLevel, i.FeatureLevel())
+	}
+	return invalidConfig(configs.ValidateGroup(own))
 }
 
 // RunningJobsLevel is the feature level that introduced the maximum running time of jobs.
@@ -178,7 +190,7 @@ func (c *ChangeQueue) validate(i *Image) error {
 	if err := opsError(c.Ops, groupOps); err != nil || len(c.Ops) == 0 {
 		return err
 	}
-	return invalidConfig(configs.ValidateGroup(alter(i.QueueByID(c.ID).Configs, false, c.Ops)))
+	return i.groupConfigsError(alter(i.QueueByID(c.ID).Configs, false, c.Ops))
 }
 
 func (c *ChangeQueue) apply(i *Image) Result {

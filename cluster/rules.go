@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/tree"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -214,7 +213,7 @@ func (c *AlterGroupConfigs) validate(i *Image) error {
 	if err := opsError(c.Ops, groupOps); err != nil {
 		return err
 	}
-	return invalidConfig(configs.ValidateGroup(alter(i.GroupConfigs(c.Group), c.Replace, c.Ops)))
+	return i.groupConfigsError(alter(i.GroupConfigs(c.Group), c.Replace, c.Ops))
 }
 
 // dynamic returns what is set for one node or for all.

@@ -126,6 +126,8 @@ var shareGroupDefinitions = []Definition{
 		Doc: "The maximum jobs/period delivered per key. Jobs without a key have no such limit."},
 	{Name: setting.KeyConcurrency, Type: Int, Default: "0", Valid: atLeast(0), Group: groupShare, Own: true,
 		Doc: "The maximum number of running jobs per key. Jobs without a key have no such limit."},
+	{Name: setting.ReplaceWaiting, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 366*day), Group: groupShare, Own: true,
+		Doc: "A new job replaces the waiting job with the same key, until the key has waited this long. This turns on order by key. With 0 no job is replaced."},
 	{Name: setting.DedupWindow, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 31*day), Group: groupShare, Own: true,
 		Doc: "How long job ids are remembered, so that a job with a repeated id is skipped. The id is the header fanfold.id, or else ce_id, and the records' timestamps count. The queue then reads only committed records. With 0 all are delivered."},
 	{Name: setting.DedupScope, Type: String, Default: "queue", Valid: oneOf("queue", "key"), Group: groupShare, Own: true,
@@ -229,6 +231,7 @@ type ShareGroupConfig struct {
 	Paced               bool // members get no more than they can finish in time
 	RejectInvalidDelays bool // a record whose delay cannot be read becomes a dead letter
 
+	ReplaceMillis    int64 // how long the newer jobs of a key replace the waiting one; 0: they do not
 	MaxRunningMillis int64 // of one delivery; 0: no limit
 	PushGraceMillis  int64 // how long failures of a pushed job are taken for an outage
 }
@@ -250,7 +253,7 @@ func (v values) shareGroup() ShareGroupConfig {
 		Paused:             get[bool](v, setting.Paused),
 		Delays:             get[bool](v, setting.Delays),
 		SpareRecords:       get[bool](v, setting.Spare),
-		OrderByKey:         get[string](v, setting.Order) == "key",
+		OrderByKey:         get[string](v, setting.Order) == "key" || get[int64](v, setting.ReplaceWaiting) > 0,
 		Priorities:         get[bool](v, setting.Priorities),
 		Fair:               get[bool](v, setting.Fair),
 		BackoffMillis:      get[int64](v, setting.Backoff),
@@ -279,6 +282,7 @@ func (v values) shareGroup() ShareGroupConfig {
 		Paced:               get[bool](v, setting.Paced),
 		RejectInvalidDelays: get[string](v, setting.InvalidDelays) == "reject",
 
+		ReplaceMillis:    get[int64](v, setting.ReplaceWaiting),
 		MaxRunningMillis: get[int64](v, setting.MaxRunningTime),
 		PushGraceMillis:  get[int64](v, setting.PushGrace),
 	}

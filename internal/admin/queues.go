@@ -104,7 +104,7 @@ func OrderedQueues(ctx context.Context, c *Client, topic string) ([]Queue, error
 	queues, err := queuesOf(ctx, c, topic)
 	var ordered []Queue
 	for q, configs := range queues {
-		if configs.Value(setting.Order) == "key" {
+		if setting.OrdersByKey(configs.Value) {
 			ordered = append(ordered, q)
 		}
 	}

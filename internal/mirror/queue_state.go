@@ -367,7 +367,7 @@ func (s *stateRound) nextState(q *queueCopy, p *stateCopy, ends map[topicPartiti
 }
 
 // reached reports whether the copies have all records on which the pending state depends. The state may be ahead of its own
-// partition's copy, because a promotion cuts it off at the copy's end.
+// partition's copy, because a promotion cuts it off at the copy's end. endsOfMoves lists the exceptions.
 func (s *stateRound) reached(p *stateCopy) bool {
 	p.awaits = ""
 	for at, end := range p.needs {

@@ -90,6 +90,8 @@ type remoteState struct {
 	version int64
 	// state is replaced instead of modified, so equal pointers mean equal states.
 	state *share.Stored
+	// replaces is true once a response has had mirrorwire.QueueResult.Replaces.
+	replaces bool
 	// err is the error of the last read or write.
 	err error
 }
@@ -123,6 +125,7 @@ func (c *cluster) readStates(ctx context.Context, states []*remoteState, copies 
 		for i, result := range c.runOps(ctx, ops) {
 			r := due[i]
 			r.of.err = result.err
+			r.of.replaces = r.of.replaces || result.Replaces
 			if result.err != nil || r.state == nil && result.Version == r.of.version {
 				continue
 			}

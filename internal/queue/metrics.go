@@ -20,7 +20,7 @@ type shareMetrics struct {
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
 	limited, retrying, duplicates                 *prometheus.Desc
 	spared, sparedFrom                            *prometheus.Desc
-	removed, dropped, refused                     *prometheus.Desc
+	removed, replaced, dropped, refused           *prometheus.Desc
 }
 
 func registerShareMetrics(reg prometheus.Registerer, s *Service) {
@@ -39,6 +39,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 		delivered:  desc("fanfold_share_deliveries_total", "Deliveries of records to members of a share group.", "group", "topic"),
 		ended:      desc("fanfold_share_ended_total", "Deliveries that have ended, by what ended them.", "group", "topic", "how"),
 		removed:    desc("fanfold_share_removed_total", "Records that a rule of the queue has removed before a worker finished them, by the rule.", "group", "topic", "why"),
+		replaced:   desc("fanfold_share_replaced_total", "Waiting records that a newer record with the same key has replaced.", "group", "topic"),
 		dropped:    desc("fanfold_share_dropped_total", "Unfinished records that a rule of the queue, retention or DeleteRecords has removed without a dead letter.", "group", "topic"),
 		refused:    desc("fanfold_share_refused_total", "Records that were not stored because the queue was full.", "group", "topic"),
 		work:       desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
@@ -53,7 +54,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 
 // Describe names the metrics (prometheus.Collector).
 func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.retrying, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.spared, m.sparedFrom, m.removed, m.dropped, m.refused} {
+	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.retrying, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.spared, m.sparedFrom, m.removed, m.replaced, m.dropped, m.refused} {
 		ch <- d
 	}
 }
@@ -112,6 +113,9 @@ func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string,
 		partition := strconv.Itoa(int(number))
 		ch <- prometheus.MustNewConstMetric(m.spared, prometheus.GaugeValue, float64(job.Bytes), group, topic, partition)
 		ch <- prometheus.MustNewConstMetric(m.sparedFrom, prometheus.GaugeValue, float64(job.Offset), group, topic, partition)
+	}
+	if s.Replaced > 0 {
+		ch <- prometheus.MustNewConstMetric(m.replaced, prometheus.CounterValue, float64(s.Replaced), group, topic)
 	}
 	if s.Duplicates > 0 {
 		ch <- prometheus.MustNewConstMetric(m.duplicates, prometheus.CounterValue, float64(s.Duplicates), group, topic)

@@ -14,7 +14,10 @@ import (
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharestate"
 	"github.com/fanfold/fanfold/protocol"
@@ -44,6 +47,11 @@ func (s *Service) MirrorOp(ctx context.Context, op *mirrorwire.QueueOp, maxBytes
 		return result, protocol.Errorf(kerr.CoordinatorNotAvailable, "the node that leads partition %d of %s does not respond", at.Partition, s.topicName(at.Topic))
 	}
 	err = json.Unmarshal(answer.Result, &result)
+	if op.ReadState != nil {
+		// A mirror's own copy of the configs can be a minute old. The value 0 counts too, because it may have just been set.
+		own := catalog.Configs(s.node.Image(), queuewire.Queue{Topic: s.topicName(op.Topic), Group: op.Group})
+		_, result.Replaces = own[setting.ReplaceWaiting]
+	}
 	return result, err
 }
 

@@ -71,6 +71,7 @@ func withImplied(image *cluster.Image, q queuewire.Queue, own map[string]string,
 		c.MaxJobs = -1
 		c.MaxBytes = -1
 		c.DedupMillis = 0
+		c.ReplaceMillis = 0
 	}
 	return c
 }
@@ -231,7 +232,8 @@ func rulesOf(c *configs.ShareGroupConfig, expiryHeld bool) share.Config {
 		Limits: limits, KeyLimits: limits.Key.On(), Dedup: dedupOf(c),
 		LockDuration: units.Millis(int64(c.LockMillis)), DeliveryLimit: int(c.DeliveryCountLimit), MaxAcquired: int(c.MaxAcquired),
 		NoRenewal: !c.Renew, DeadLetters: c.DeadLetterTopic != "", Backoff: backoffOf(c),
-		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted || c.DedupMillis > 0,
+		Paused: c.Paused, Later: c.Delays, Ordered: c.OrderByKey, Committed: c.ReadCommitted || c.DedupMillis > 0 || c.ReplaceMillis > 0,
+		ReplaceFor: units.Millis(c.ReplaceMillis),
 		Priorities: c.Priorities, Fair: c.Fair,
 		MaxRunning:  units.Millis(c.MaxRunningMillis),
 		LimitAtTake: c.LimitAtTake, Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,

@@ -98,6 +98,7 @@ type Settings struct {
 	OnExpiry       *string `json:"on_expiry,omitempty"`
 	MaxLength      *string `json:"max_length,omitempty"`
 	Overflow       *string `json:"overflow,omitempty"`
+	ReplaceWaiting *string `json:"replace_waiting,omitempty"`
 	DedupWindow    *string `json:"dedup_window,omitempty"`
 	Rate           *string `json:"rate,omitempty"`
 	KeyRate        *string `json:"key_rate,omitempty"`

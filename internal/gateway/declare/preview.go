@@ -195,7 +195,7 @@ func (f *future) grow(name string, partitions int32) (err error) {
 		f.lasting = append(f.lasting, "its single active consumer gets the messages in order only from one partition")
 	}
 	for q := range f.Image().QueuesOfTopic(name) {
-		if setting.Of(setting.Order).On(q.Configs) {
+		if setting.OrdersByKey(func(name string) string { return q.Configs[name] }) {
 			f.lasting = append(f.lasting, "a queue of this topic delivers in order by key: "+admin.OrderHarm)
 			break
 		}

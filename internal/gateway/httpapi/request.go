@@ -138,7 +138,7 @@ func repeatedField(text []byte) (name string, ok bool) {
 func expected(wrong *json.UnmarshalTypeError) string {
 	field := wrong.Field[strings.LastIndex(wrong.Field, ".")+1:]
 	switch t := wrong.Type; {
-	case slices.Contains([]string{"delay", "ttl", "visibility", "backoff", "max_backoff", "max_running_time"}, field):
+	case slices.Contains([]string{"delay", "ttl", "visibility", "backoff", "max_backoff", "max_running_time", "replace_waiting"}, field):
 		return `a duration such as "30s"`
 	case t.Kind() == reflect.String:
 		return "a string"

@@ -253,6 +253,9 @@ func (m *mover) copyTo(ctx context.Context, name string, taken []queueapi.Job) (
 			return name == headerID || name == headerSender || name == queuewire.HeaderID || !jobs.IsOwnHeader(name)
 		})}
 		copies[i].Headers = appendSender(copies[i].Headers, m.caller)
+		if to.rules.ReplaceMillis > 0 { // an old message must not replace a newer one
+			copies[i].Headers = append(copies[i].Headers, queueapi.Header{Key: []byte(queuewire.HeaderOrigin), Value: []byte("moved")})
+		}
 		if to.rules.DedupMillis > 0 { // the old id may still be taken, and this one makes a second copy harmless
 			copies[i].ID = []byte(derivedID(m.source.place(j.Partition, j.Offset, j.Timestamp), nil))
 		} else {

@@ -62,6 +62,8 @@ type QueueResult struct {
 	Chunks [][]byte `json:"chunks,omitempty"`
 	// Next is the offset at which to continue reading a state, or 0 at its end.
 	Next int64 `json:"next,omitempty"`
+	// Replaces is true if the state may have jobs that are finished only because a later record has replaced them.
+	Replaces bool `json:"replaces,omitempty"`
 	// Claims has deduplication ids, of which the first has the number First. More is set if further ids may follow.
 	Claims []byte `json:"claims,omitempty"`
 	First  int64  `json:"first,omitempty"`

@@ -114,7 +114,7 @@ func (s *QueueState) countInTransaction(ctx context.Context, c Cluster) {
 	if count(s.Blocked) == 0 || s.AllConfigs.Value(setting.Isolation) != "read_committed" {
 		return
 	}
-	if s.AllConfigs.Value(setting.Order) != "key" {
+	if !setting.OrdersByKey(s.AllConfigs.Value) {
 		s.inTransaction = *s.Blocked
 		return
 	}

@@ -262,7 +262,7 @@ func (s *QueueState) examineWaiting() {
 	if s.inTransaction > 0 {
 		s.add(Transaction, "an open transaction holds up %s", units.Plural(s.inTransaction, "job"))
 	}
-	if byKey := count(s.Blocked) - s.inTransaction; byKey > 0 && s.AllConfigs.Value(setting.Order) == "key" {
+	if byKey := count(s.Blocked) - s.inTransaction; byKey > 0 && setting.OrdersByKey(s.AllConfigs.Value) {
 		s.add(KeyOrder, "earlier jobs with the same key hold up %s, and more workers do not help with those", units.Plural(byKey, "job"))
 	}
 	if count(s.Limited) > 0 {

@@ -20,7 +20,7 @@ func holderOf(topic string) Queue { return Queue{Topic: topic, Group: topic} }
 
 // rulesOf returns a queue's facts, including the configs that govern dead letters and redrives.
 func rulesOf(ctx context.Context, c Cluster, q Queue) (*Facts, error) {
-	names := []string{setting.DeadLetters, setting.DeadLettersTo, setting.Order, setting.MaxJobs, setting.MaxBytes, setting.Overflow}
+	names := []string{setting.DeadLetters, setting.DeadLettersTo, setting.Order, setting.ReplaceWaiting, setting.MaxJobs, setting.MaxBytes, setting.Overflow}
 	return c.Facts(ctx, q, Want{Details: queuewire.Details{Configs: true, ConfigNames: names}})
 }
 

@@ -48,7 +48,7 @@ func beginRedrive(ctx context.Context, c Cluster, q, holder Queue, a Action) (*r
 	} else if f.ConfigsHidden {
 		return nil, configsDenied(q)
 	}
-	return &redriveRun{Action: a, c: c, queue: q, holder: holder, ordered: f.Config(setting.Order) == "key", limit: droppingLimit(f)}, nil
+	return &redriveRun{Action: a, c: c, queue: q, holder: holder, ordered: setting.OrdersByKey(f.Config), limit: droppingLimit(f)}, nil
 }
 
 // redrive holds the dead letters of the given jobs, and requeues those that no other caller has taken.

@@ -250,6 +250,8 @@ type Removed struct {
 	Overflowed int64 `json:"overflowed"`
 	// Dropped counts the jobs that were removed without a dead letter.
 	Dropped int64 `json:"dropped"`
+	// Replaced counts the jobs that a newer job with the same key has replaced.
+	Replaced int64 `json:"replaced,omitempty"`
 }
 
 // sumRemoved adds up what the partitions have removed. It is nil if that is nothing.
@@ -258,6 +260,7 @@ func sumRemoved(partitions []QueuePartition) *Removed {
 	for _, p := range partitions {
 		sum.Expired += p.removed.Expired
 		sum.Overflowed += p.removed.Overflowed
+		sum.Replaced += p.removed.Replaced
 		sum.Dropped += p.removed.Dropped
 	}
 	if sum == (Removed{}) {
@@ -267,7 +270,11 @@ func sumRemoved(partitions []QueuePartition) *Removed {
 }
 
 func (r *Removed) String() string {
-	return fmt.Sprintf("%d expired, %d overflowed, %d dropped without a dead letter (since the leaders began)", r.Expired, r.Overflowed, r.Dropped)
+	text := fmt.Sprintf("%d expired, %d overflowed, %d dropped without a dead letter (since the leaders began)", r.Expired, r.Overflowed, r.Dropped)
+	if r.Replaced > 0 {
+		return fmt.Sprintf("%d replaced, %s", r.Replaced, text)
+	}
+	return text
 }
 
 // ShownConfig is a config as people see it.

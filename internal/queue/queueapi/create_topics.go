@@ -120,7 +120,7 @@ func (m *making) noteShape(t *cluster.Topic) {
 	has := describeTopic(t)
 	if m.d.Partitions > 0 && has.Partitions != m.d.Partitions {
 		when := ""
-		if m.wanted(setting.Order) == "key" {
+		if setting.OrdersByKey(m.wanted) {
 			when = "; do that while the queue is empty, because more partitions break the order by key of jobs that wait"
 		}
 		m.note("topic %s has %s, not %d; add some with: fanfold topic alter %[1]s --partitions NUMBER%[4]s", t.Name, units.Plural(int64(has.Partitions), "partition"), m.d.Partitions, when)

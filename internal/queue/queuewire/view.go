@@ -47,6 +47,7 @@ type Removed struct {
 	Expired    int64
 	Overflowed int64 // they were the oldest of a full queue
 	Dropped    int64 // they have no dead letter
+	Replaced   int64 // by a newer record with their key
 }
 
 // Counts says how many records are in each state.
@@ -220,7 +221,8 @@ func Encode(v View) []byte {
 	}
 	b = binary.BigEndian.AppendUint64(b, uint64(v.Recent.Succeeded))
 	b = binary.BigEndian.AppendUint64(b, uint64(v.Recent.Failed))
-	return append(b, byteOf(v.Recent.Died))
+	b = append(b, byteOf(v.Recent.Died))
+	return binary.BigEndian.AppendUint64(b, uint64(v.Removed.Replaced))
 }
 
 func (r *Run) appendTags(b []byte) []byte {
@@ -273,7 +275,7 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 				v.Priority = r.Uint8()
 			}
 			if len(r.Rest) > 0 {
-				v.Removed, v.Limited = Removed{r.int64(), r.int64(), r.int64()}, r.int64()
+				v.Removed, v.Limited = Removed{Expired: r.int64(), Overflowed: r.int64(), Dropped: r.int64()}, r.int64()
 			}
 			if len(r.Rest) > 0 {
 				v.Offsets = r.int64()
@@ -298,6 +300,9 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			v.RetryingUnknown = retrying < 0 && v.Delayed > 0
 			if len(r.Rest) > 0 {
 				v.Recent = Recent{Succeeded: r.int64(), Failed: r.int64(), Died: r.Uint8() != 0}
+			}
+			if len(r.Rest) > 0 {
+				v.Removed.Replaced = r.int64()
 			}
 		default:
 			return

@@ -28,6 +28,8 @@ const (
 	Paced         = "fanfold.delivery.paced"
 	LimitAt       = "fanfold.delivery.limit.at"
 
+	ReplaceWaiting = "fanfold.replace.waiting.ms"
+
 	TTL        = "fanfold.expiry.ttl.ms"
 	TTLFrom    = "fanfold.expiry.from"
 	TTLHeaders = "fanfold.expiry.headers"

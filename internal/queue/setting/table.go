@@ -1,6 +1,9 @@
 package setting
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
 // Setting is one row of the table.
 type Setting struct {
@@ -59,6 +62,7 @@ var All = []Setting{
 	{Config: MaxJobs, Kind: Length, Flag: "max-length", Field: "max_length", Off: "-1", Traits: Private | Unattended},
 	{Config: MaxBytes, Kind: Length, Flag: "max-length", Field: "max_length", Off: "-1", Traits: Private | Unattended},
 	{Config: Overflow, Flag: "overflow", Field: "overflow", Traits: Private},
+	{Config: ReplaceWaiting, Kind: Duration, Flag: "replace-waiting", Field: "replace_waiting", Off: "0", Traits: Private | Unattended},
 	{Config: DedupWindow, Kind: Duration, Flag: "dedup-window", Field: "dedup_window", Off: "0", Traits: Private | Unattended},
 	{Config: DedupScope, Traits: Private},
 
@@ -98,6 +102,12 @@ func (s Setting) Is(t Trait) bool { return s.Traits&t != 0 }
 func (s Setting) On(configs map[string]string) bool {
 	value, set := configs[s.Config]
 	return set && !strings.EqualFold(strings.TrimSpace(value), s.Off)
+}
+
+// OrdersByKey reports whether a queue delivers in order by key, which replacement implies. value returns its configs.
+func OrdersByKey(value func(config string) string) bool {
+	replaceMillis, _ := strconv.ParseInt(strings.TrimSpace(value(ReplaceWaiting)), 10, 64) // 0 if it is not set
+	return replaceMillis > 0 || strings.EqualFold(strings.TrimSpace(value(Order)), "key")
 }
 
 // NewMaxLocks is the value of MaxLocks for new queues, and the highest valid one. Workers limit how many jobs they

@@ -37,6 +37,8 @@ type Read struct {
 	Later []Later
 	// Keys has the records with a key, in the order of their offsets.
 	Keys []Keyed
+	// Updates has those of Keys that take part in replacement, if the group has Config.ReplaceFor.
+	Updates []Update
 	// Copies has those of Keys that name an original, in the order of their offsets.
 	Copies []Copy
 	// Priorities has the records with a priority above 0, in the order of their offsets.
@@ -59,6 +61,7 @@ func (b *Read) Reuse(first, last int64) {
 	b.Later = b.Later[:0]
 	b.Keys = b.Keys[:0]
 	b.Copies = b.Copies[:0]
+	b.Updates = b.Updates[:0]
 	b.Expiries = b.Expiries[:0]
 	b.Sizes = b.Sizes[:0]
 	b.CameRound = b.CameRound[:0]

@@ -14,6 +14,7 @@ type Counters struct {
 	Cancelled  int64 // records whose delivery has ended after they were cancelled
 	Expired    int64 // records that have waited for too long
 	Overflowed int64 // records that were the oldest of a full queue
+	Replaced   int64 // records that a newer one with their key has replaced
 	Refused    int64 // records that a full queue did not take; the caller counts them
 	Dropped    int64 // records that a rule of the queue has removed without a dead letter
 	Deleted    int64 // unfinished records that retention or DeleteRecords has removed from the log
@@ -47,6 +48,7 @@ func (c *Counters) Add(d *Counters) {
 	c.Duplicates += d.Duplicates
 	c.Expired += d.Expired
 	c.Overflowed += d.Overflowed
+	c.Replaced += d.Replaced
 	c.Refused += d.Refused
 	c.Dropped += d.Dropped
 	c.Died += d.Died

@@ -44,6 +44,7 @@
 //   - A cancelled record is never delivered again, but keeps its key until its delivery ends (stop.go).
 //   - Without order by key, a record that keeps failing neither stops the others nor starves,
 //     also if the others are delivered together with it (behind.go).
+//   - Replacement never removes a key's newest record, or one that has started (replace.go).
 //   - Start only grows, and records below it never come again, unless somebody brings them back
 //     ([Partition.BringBack], [Partition.Replay]).
 package share

@@ -136,7 +136,7 @@ func (p *Partition) expire(s span) {
 }
 
 // removes reports whether the group has a rule about how long or how many records may wait.
-func (c *Config) removes() bool { return c.Expiry.On() || c.Length.On }
+func (c *Config) removes() bool { return c.Expiry.On() || c.Length.On || c.ReplaceFor > 0 }
 
 // remove gives up available records of the run r by a rule of the queue. Those that have gone round a
 // cycle of dead letters without a delivery are dropped, so that the cycle ends.

@@ -240,20 +240,31 @@ func (p *Partition) advanceLines(first, last int64) {
 		offset, key := at.A, at.B
 		switch {
 		case p.finishedDurably(offset):
-			o.remove(o.place(key, offset))
-			o.keys.Remove(at)
-			delete(o.ahead, offset)
-			delete(o.copies, offset)
+			o.leave(key, offset)
+			p.forgetWaiting(key, offset)
 		case o.ahead[offset] && p.isAvailable(offset):
 			o.move(key, offset, false)
 			p.setBlocked(offset, true)
 		default:
 			continue
 		}
-		if next, ok := p.unblocked(key); ok {
-			p.setBlocked(next, false)
-			p.pageOutIfMany()
-		}
+		p.unblockNext(key)
+	}
+}
+
+// leave removes a record from the line of its key, if it is there.
+func (o *order) leave(key, offset int64) {
+	o.remove(o.place(key, offset))
+	o.keys.Remove(spill.Pair{A: offset, B: key})
+	delete(o.ahead, offset)
+	delete(o.copies, offset)
+}
+
+// unblockNext unblocks the record whose turn it is in the line of a key.
+func (p *Partition) unblockNext(key int64) {
+	if next, ok := p.unblocked(key); ok {
+		p.setBlocked(next, false)
+		p.pageOutIfMany()
 	}
 }
 

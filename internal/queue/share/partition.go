@@ -42,6 +42,9 @@ type Config struct {
 	// BehindAfter is after how many failed deliveries a record goes behind those that wait (behind.go).
 	// With 0, or with Ordered, it keeps its place.
 	BehindAfter int
+	// ReplaceFor is how long the newer records of a key replace the waiting one (replace.go), or 0. It needs Ordered,
+	// Committed and RecordsAttempts.
+	ReplaceFor time.Duration
 	// TrimFromMillis is the wall-clock time before which Trim does nothing, or 0.
 	TrimFromMillis int64
 
@@ -106,6 +109,11 @@ type Partition struct {
 	wasOrdered bool   // ordering is or was on, so records may be blocked
 	running    []span // records that were locked when their keys began to matter, or were moved ahead (see unseenRunning)
 	turns      *turns // nil: records are delivered in the order of their offsets
+
+	// These are for replacement (replace.go).
+	waitingKeys     map[int64]waitingKey // by KeyOf; nil if no record is replaced
+	mostWaitingKeys int                  // the largest size of that map
+	readFirst       int64                // see ReadBeforeDelivering
 
 	// These hold the records that are behind others (behind.go). With order, there are none.
 	laps      map[uint8]*laps // by priority
@@ -263,6 +271,7 @@ func (p *Partition) SetConfig(cfg Config) {
 	} else if p.order == nil {
 		p.order, p.wasOrdered = p.newOrder(), true
 	}
+	p.configureReplacement()
 	p.configureTurns(&before)
 	p.configureExpiry(&before)
 	p.configureLength(before.Length)

@@ -1,6 +1,10 @@
 package share
 
-import "github.com/fanfold/fanfold/internal/queue/limiter"
+import (
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/limiter"
+)
 
 // RemovalRules is the part of a Config that can remove a job while it waits. Configs with the same
 // RemovalRules remove the same jobs. Nodes send it to each other as JSON.
@@ -13,11 +17,13 @@ type RemovalRules struct {
 	Later        bool
 	StrictDelays bool
 	Committed    bool
+	ReplaceFor   time.Duration `json:",omitempty"`
 }
 
 // RemovalRules leaves out the values that have no effect.
 func (c *Config) RemovalRules() RemovalRules {
 	r := RemovalRules{Dedup: c.Dedup, DeadLetters: c.DeadLetters, Later: c.Later, StrictDelays: c.StrictDelays, Committed: c.Committed}
+	r.ReplaceFor = c.ReplaceFor
 	if c.Expiry.On() {
 		r.Expiry = c.Expiry
 		r.Expiry.Drop = c.Expiry.Drop || !c.DeadLetters
@@ -36,17 +42,19 @@ func (r RemovalRules) Config() Config {
 	return Config{
 		Expiry: r.Expiry, Length: r.Length, Dedup: r.Dedup, DeliveryLimit: r.LimitAtTake, LimitAtTake: true,
 		DeadLetters: r.DeadLetters, Later: r.Later, EndDelays: !r.Later, StrictDelays: r.StrictDelays, Committed: r.Committed,
+		ReplaceFor: r.ReplaceFor, Ordered: r.ReplaceFor > 0,
 	}
 }
 
 // The rules that remove jobs, as people are told them.
 const (
-	ByExpiry     = "expiry"
-	ByLength     = "length limit"
-	ByDuplicates = "deduplication"
-	ByDeliveries = "delivery limit"
-	ByRunning    = "running time"
-	ByUnreadable = "unreadable header"
+	ByExpiry      = "expiry"
+	ByLength      = "length limit"
+	ByDuplicates  = "deduplication"
+	ByReplacement = "replacement"
+	ByDeliveries  = "delivery limit"
+	ByRunning     = "running time"
+	ByUnreadable  = "unreadable header"
 )
 
 // Most returns how many of some unfinished jobs these rules can remove that others keep, and why. It takes the place of a
@@ -60,6 +68,7 @@ func (r RemovalRules) Most(before RemovalRules, jobs int64) (most int64, causes 
 	}
 	add(r.expiresMore(before), jobs, ByExpiry)
 	add(r.Dedup.FindsMore(before.Dedup), jobs, ByDuplicates)
+	add(r.ReplaceFor > before.ReplaceFor, jobs, ByReplacement)
 	add(lower(r.LimitAtTake, before.LimitAtTake) || r.LimitAtTake > 0 && before.DeadLetters && !r.DeadLetters, jobs, ByDeliveries)
 	if now, was := r.Length, before.Length; now.CountsBytes() && (!was.On || now.Bytes < was.Bytes) {
 		add(true, jobs, ByLength)

@@ -79,7 +79,12 @@ func (p *Partition) seenBelow() int64 {
 	if _, running := p.unseenRunning(); running || p.order != nil && p.order.after > p.written {
 		return p.start
 	}
-	return p.firstUnseen().first
+	first := p.firstUnseen().first
+	if first < p.readFirst {
+		return p.start
+	}
+	p.readFirst = 0
+	return first
 }
 
 // unseenRunning returns locked records whose keys are not known. They are read first, because no
@@ -175,6 +180,7 @@ func (p *Partition) see(read Reading) {
 			}
 			p.seeCycles(b.CameRound, s)
 			p.seeTimes(b, s)
+			p.seeUpdates(b.Updates, s)
 			p.seeKeys(b, s)
 			p.seeLanes(b, s)
 			p.seeSizes(b.Sizes, s)

@@ -76,11 +76,11 @@ func (t *Trial) Outcome(now time.Time) (o Outcome) {
 	}
 	t.giveUpUsedUp()
 	c := &t.counters
-	o.Lost = c.Dropped + c.Duplicates
+	o.Lost = c.Dropped + c.Duplicates + c.Replaced
 	o.Removed = o.Lost + t.counts[Archiving]
 	o.Causes = map[string]int64{
-		ByExpiry: c.Expired, ByLength: c.Overflowed, ByDuplicates: c.Duplicates, ByDeliveries: t.usedUp,
-		ByUnreadable: o.Removed - c.Expired - c.Overflowed - c.Duplicates - t.usedUp,
+		ByExpiry: c.Expired, ByLength: c.Overflowed, ByDuplicates: c.Duplicates, ByDeliveries: t.usedUp, ByReplacement: c.Replaced,
+		ByUnreadable: o.Removed - c.Expired - c.Overflowed - c.Duplicates - t.usedUp - c.Replaced,
 	}
 	return o
 }

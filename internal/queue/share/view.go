@@ -184,6 +184,9 @@ func (p *Partition) reopen(now time.Time, s span, cause Cause, hold time.Duratio
 	if p.cfg.ReadsRecords() {
 		p.unseen.add(first, last)
 	}
+	if p.waitingKeys != nil && cause != broughtBack {
+		p.restartReplacement()
+	}
 	p.answers = append(p.answers, token)
 	return false
 }

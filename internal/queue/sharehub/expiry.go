@@ -76,6 +76,7 @@ type removals queuewire.Removed
 func (r *removals) add(c *share.Counters) {
 	r.Expired += c.Expired
 	r.Overflowed += c.Overflowed
+	r.Replaced += c.Replaced
 	r.Dropped += c.Dropped + c.Deleted
 }
 

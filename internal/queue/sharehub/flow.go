@@ -29,7 +29,7 @@ type flowMeter struct {
 
 func (m *flowMeter) add(c *share.Counters) {
 	m.delivered += c.Delivered - c.Returned
-	m.removed += c.Expired + c.Overflowed
+	m.removed += c.Expired + c.Overflowed + c.Replaced
 }
 
 func (m *flowMeter) addFailure(err error) {

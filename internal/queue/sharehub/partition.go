@@ -561,7 +561,11 @@ func (p *Partition) configure(cfg share.Config) {
 		p.mu.claims.to, p.mu.warning = p.mu.share.NextClaim(0), ""
 	}
 	p.configureLimits(cfg.Limits)
+	startsReplacing := cfg.ReplaceFor > 0 && p.mu.config.ReplaceFor == 0
 	p.mu.config = cfg
+	if startsReplacing {
+		p.mu.share.ReadBeforeDelivering(p.committedEnd())
+	}
 	p.watchLog()
 	p.lock.Store(int64(cfg.LockDuration))
 	p.maxRunning.Store(int64(cfg.MaxRunning))

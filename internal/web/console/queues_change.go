@@ -136,6 +136,7 @@ var mainSettings = [][2]string{
 	{setting.MaxBackoff, "Longest backoff"},
 	{setting.DeadLetters, "Dead letters"},
 	{setting.Order, "Order"},
+	{setting.ReplaceWaiting, "Replace waiting jobs for"},
 	{setting.Delays, "Delays"},
 	{setting.Priorities, "Priorities"},
 	{setting.Fair, "Fairness"},

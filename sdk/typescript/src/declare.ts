@@ -17,6 +17,8 @@ export interface QueueOptions {
   backoff?: number | undefined;
   maxBackoff?: number | undefined;
   dedupWindow?: number | undefined;
+  /** A new job replaces the waiting job with its key, until the key has waited this long. */
+  replaceWaiting?: number | undefined;
   orderByKey?: boolean | undefined;
   priorities?: boolean | undefined;
   fair?: boolean | undefined;
@@ -47,7 +49,7 @@ export interface QueueOptions {
   configs?: Record<string, string> | undefined;
 }
 
-const DURATIONS = ["visibility", "maxRunningTime", "retryFor", "backoff", "maxBackoff", "dedupWindow", "ttl"];
+const DURATIONS = ["visibility", "maxRunningTime", "retryFor", "backoff", "maxBackoff", "dedupWindow", "replaceWaiting", "ttl"];
 
 interface Made {
   notes?: string[];

@@ -54,7 +54,7 @@ const REFUSED_BEFORE_05 = /no parameter "repeat"|unknown field "max_running_time
 export const QUEUE_FIELDS = new Set(
   `visibility max_running_time max_deliveries backoff max_backoff dedup_window order_by_key priorities fair ttl ttl_headers on_expiry
   max_length overflow rate key_rate concurrency key_concurrency dead_letter_topic dead_letter_queue from if_deleted partitions replicas
-  retry_for configs push push_timeout push_grace push_secret new_push_secret take_over_push`.split(/\s+/),
+  retry_for replace_waiting configs push push_timeout push_grace push_secret new_push_secret take_over_push`.split(/\s+/),
 );
 
 /** Replaces the HTTP fields in a text of the broker with the library's options. */

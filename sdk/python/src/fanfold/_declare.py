@@ -8,7 +8,16 @@ from ._options import QueueOptions, check_options
 from ._transport import Transport
 from ._wire import FanfoldError, Json, duration, queue_path
 
-DURATIONS = ("visibility", "max_running_time", "retry_for", "backoff", "max_backoff", "dedup_window", "ttl")
+DURATIONS = (
+    "visibility",
+    "max_running_time",
+    "retry_for",
+    "backoff",
+    "max_backoff",
+    "dedup_window",
+    "replace_waiting",
+    "ttl",
+)
 # Fields of the HTTP API that QueueOptions does not list. They are sent as they are.
 OTHER_FIELDS = ("from", "push", "push_timeout", "push_grace", "push_secret", "new_push_secret", "take_over_push")
 

@@ -28,6 +28,8 @@ class QueueOptions(TypedDict, total=False):
     """Chooses `max_deliveries` so that a failing job is retried for at least this long. Set only one of the two."""
     backoff: Duration
     max_backoff: Duration
+    replace_waiting: Duration
+    """A new job replaces the waiting job with its key, until the key has waited this long."""
     dedup_window: Duration
     order_by_key: bool
     priorities: bool

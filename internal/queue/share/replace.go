@@ -1,0 +1,144 @@
+package share
+
+import (
+	"maps"
+	"time"
+)
+
+// With Config.ReplaceFor, a new record finishes the record with its key that has not started yet. Once a key has waited
+// for that long, its waiting record is kept, and newer records replace only each other until the kept one starts. So at
+// most two new records of a key wait.
+//
+// Only the result is stored: a replaced record is finished. A new leader reads the unfinished records again, and delivers
+// nothing until it has done so (ReadBeforeDelivering). It then repeats every replacement that a crash has lost, because
+// the wait is measured between the records' timestamps, and can only seem shorter without the finished records.
+
+// Update is a record that can replace an earlier one with its key, and can be replaced by a later one.
+type Update struct {
+	Keyed
+	// Check is a second, independent hash of the key. Key alone is too short to justify removing a job.
+	Check uint64
+	// Published is the record's timestamp, in Unix milliseconds.
+	Published int64
+}
+
+// waitingKey describes the records of a key that had not started when they were seen.
+type waitingKey struct {
+	check uint64
+	// newest is the offset of the record that the next update replaces.
+	newest int64
+	// kept is the offset of the last record that was exempted from replacement, or noRecord.
+	kept int64
+	// since is the earliest timestamp of newest and the records that it has replaced.
+	since int64
+	// seen is when the first of these was seen. It ends the wait if a producer's timestamps do not advance.
+	seen instant
+}
+
+const noRecord = -1
+
+// configureReplacement starts or stops replacing records.
+func (p *Partition) configureReplacement() {
+	switch {
+	case p.cfg.ReplaceFor == 0 || p.order == nil:
+		p.waitingKeys = nil
+		p.readFirst = 0
+	case p.waitingKeys == nil:
+		p.restartReplacement()
+	}
+}
+
+// restartReplacement has all unfinished records read again, so that they replace each other in order.
+func (p *Partition) restartReplacement() {
+	p.waitingKeys = map[int64]waitingKey{}
+	p.unseen.add(p.start, p.end-1)
+	p.ReadBeforeDelivering(p.end)
+}
+
+// ReadBeforeDelivering holds all deliveries back until the records below end are seen. Call it with the end of the
+// committed records when replacement begins on this leader.
+func (p *Partition) ReadBeforeDelivering(end int64) { p.readFirst = max(p.readFirst, end) }
+
+// isNew reports whether a record waits for its first attempt. A snooze takes its delivery back, so only the history
+// shows that such a record has run.
+func (p *Partition) isNew(offset int64) bool {
+	if offset < p.start {
+		return false
+	}
+	r := p.at(offset)
+	return r.status == Available && r.deliveries == 0 && r.history == "" && !r.cause.redriven()
+}
+
+// seeUpdates lets the records in s replace others. They are not in their lines yet.
+func (p *Partition) seeUpdates(all []Update, s span) {
+	if p.waitingKeys == nil {
+		return
+	}
+	for _, u := range all {
+		if s.first <= u.Offset && u.Offset <= s.last && p.isNew(u.Offset) {
+			p.seeUpdate(u)
+		}
+	}
+}
+
+func (p *Partition) seeUpdate(u Update) {
+	key := int64(u.Key)
+	fresh := waitingKey{check: u.Check, newest: u.Offset, kept: noRecord, since: u.Published, seen: p.now}
+	w, known := p.waitingKeys[key]
+	switch {
+	case !known || w.check != u.Check || !p.isNew(w.newest):
+		w = fresh
+	case u.Offset == w.newest || u.Offset == w.kept:
+		// A change of the settings has caused it to be read again.
+	case u.Offset < w.newest:
+		// The surroundings of locked records are read first, so a newer record may be known already.
+		if p.hasWaited(&fresh, w.since) && !p.isNew(w.kept) {
+			w.kept = u.Offset
+		} else {
+			p.replace(key, u.Offset)
+		}
+	case p.hasWaited(&w, u.Published) && !p.isNew(w.kept):
+		fresh.kept = w.newest
+		w = fresh
+	default:
+		p.replace(key, w.newest)
+		w.newest = u.Offset
+		w.since = min(w.since, u.Published)
+	}
+	p.waitingKeys[key] = w
+}
+
+// hasWaited reports whether a key has reached Config.ReplaceFor when a record with that timestamp arrives.
+func (p *Partition) hasWaited(w *waitingKey, published int64) bool {
+	return published-w.since >= p.cfg.ReplaceFor.Milliseconds() || time.Duration(p.now-w.seen) >= p.cfg.ReplaceFor
+}
+
+// replace finishes a new record. Other finished records stay in their lines until they are stored, but this one leaves
+// at once. Otherwise a key that is updated during every write would never have a record that can be delivered.
+func (p *Partition) replace(key, offset int64) {
+	// If a worker has just given the record back, its stored state may still be a lock, which a new leader would not replace.
+	r := p.at(offset)
+	justReturned := r.round != 0 && p.Releasing() && (!r.held() || r.cause.IsSnoozed())
+	p.change(offset, offset, (*run).finish)
+	p.counters.Replaced++
+	if !justReturned {
+		p.order.leave(key, offset)
+		p.unblockNext(key)
+	}
+	p.pageOutIfMany()
+}
+
+// forgetWaiting is called when a record has finished, so that memory grows only with the keys that have jobs.
+func (p *Partition) forgetWaiting(key, offset int64) {
+	w, known := p.waitingKeys[key]
+	if !known || w.newest != offset {
+		return
+	}
+	p.mostWaitingKeys = max(p.mostWaitingKeys, len(p.waitingKeys))
+	delete(p.waitingKeys, key)
+	// A map never returns its memory, so copy it once it is mostly empty.
+	if p.mostWaitingKeys > 1000+8*len(p.waitingKeys) {
+		p.waitingKeys = maps.Collect(maps.All(p.waitingKeys))
+		p.mostWaitingKeys = 0
+	}
+}

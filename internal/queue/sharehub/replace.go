@@ -1,0 +1,36 @@
+package sharehub
+
+import (
+	"hash/maphash"
+	"slices"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/protocol/record"
+)
+
+// checkSeed is random, so that nobody can construct two keys with the same hashes. The hashes are never stored.
+var checkSeed = maphash.MakeSeed()
+
+// readUpdate notes the record whose key was added to b last, if it takes part in replacement. The caller holds mu.
+func (p *Partition) readUpdate(b *share.Read, h *record.Header, r *record.Record) {
+	if slices.ContainsFunc(r.Headers, marksOlderJob) {
+		return
+	}
+	b.Updates = append(b.Updates, share.Update{
+		Keyed:     b.Keys[len(b.Keys)-1],
+		Check:     maphash.Bytes(checkSeed, r.Key),
+		Published: min(max(h.RecordTimestamp(r), 0), latestTimestamp),
+	})
+}
+
+// marksOlderJob reports whether a header belongs to a dead letter or a redriven copy. Such a record is older than its
+// offset suggests, and a copy is in the log before its state is marked. A client that forges these headers only exempts
+// its own job.
+func marksOlderJob(h record.RecordHeader) bool {
+	switch string(h.Key) {
+	case queuewire.DeadTopic, queuewire.HeaderRedriven, queuewire.HeaderOrigin:
+		return true
+	}
+	return false
+}

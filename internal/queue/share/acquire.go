@@ -166,6 +166,11 @@ func (p *Partition) firstReady() *run {
 	}
 }
 
+func (p *Partition) hasReadyBefore(offset int64) bool {
+	r := p.firstReady()
+	return r != nil && r.first < offset
+}
+
 // Acquire locks the available records of read for a member, up to the limits, and returns them.
 func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits) []Delivery {
 	p.Tick(now)
@@ -188,8 +193,12 @@ func (p *Partition) Acquire(now time.Time, member string, read Reading, l Limits
 		p.BeginBatches()
 	}
 	if p.cfg.ReadsRecords() {
+		wasReadingFirst := p.readFirst > 0
 		p.see(read)
 		a.seen = p.seenBelow()
+		if wasReadingFirst && p.turns == nil && p.hasReadyBefore(read.From) { // these records were only read, and it is not their turn
+			a.seen = p.start
+		}
 	}
 	if p.turns != nil {
 		a.inTurns()

@@ -60,7 +60,7 @@ func TestQueueManagement(t *testing.T) {
 		t.Errorf("the first that is ready: %s", states)
 	}
 	want(t, succeed(t, "", "queue", "peek", "q", "--state", "locked"), "locked for ", "by ")
-	fail(t, exitUsage, "must be one of ready, locked, delayed, blocked, dead", "", "queue", "peek", "q", "--state", "lost")
+	fail(t, exitUsage, "must be one of ready, locked, delayed, retrying, blocked, dead", "", "queue", "peek", "q", "--state", "lost")
 
 	want(t, succeed(t, "", "queue", "pause", "q"), "resume it with: fanfold queue resume q")
 	want(t, succeed(t, "", "queue", "pause", "q"), "is already paused")

@@ -61,7 +61,7 @@ func TestLogStartPassesRecords(t *testing.T) {
 	}
 	take(3)
 	say(2, share.Release, time.Hour)
-	counts("before", queuewire.Counts{Ready: 5, Locked: 2, Delayed: 1})
+	counts("before", queuewire.Counts{Ready: 5, Locked: 2, Delayed: 1, Retrying: 1})
 	jobs.mu.Lock()
 	jobs.start = 4
 	jobs.mu.Unlock()

@@ -159,13 +159,17 @@ func (l *linker) flush() {
 // pageOutIfMany pages runs out if too many are in memory. Pointers to runs are invalid afterwards.
 func (p *Partition) pageOutIfMany() {
 	live := sorted.Map(&p.runs.tree).Len() - p.paged
-	if p.pageOutAt = min(p.pageOutAt, live+sizes.liveRuns); live < p.pageOutAt {
+	gain := sizes.liveRuns
+	if p.waitingKeys != nil { // it has many small pages, and paging out visits them all
+		gain += p.paged
+	}
+	if p.pageOutAt = min(p.pageOutAt, live+gain); live < p.pageOutAt {
 		return
 	}
 	for _, group := range p.pageGroups() {
 		p.pageOut(group)
 	}
-	p.pageOutAt = sorted.Map(&p.runs.tree).Len() - p.paged + sizes.liveRuns
+	p.pageOutAt = sorted.Map(&p.runs.tree).Len() - p.paged + gain
 }
 
 // pageGroups returns groups of consecutive idle runs, each small enough for one page. They include
@@ -173,6 +177,10 @@ func (p *Partition) pageOutIfMany() {
 func (p *Partition) pageGroups() (groups [][]*run) {
 	var group []*run
 	var batches, bytes int
+	pageBatches := sizes.pageBatches
+	if p.waitingKeys != nil { // each replacement unpacks a random page
+		pageBatches = max(pageBatches/16, sizes.fewestRuns)
+	}
 	var hasPage bool // the group contains a page; it may then be a quarter larger, so that a page that pageIn split fits into one again
 	end := func() {
 		if len(group) >= sizes.fewestRuns || hasPage && len(group) > 1 {
@@ -192,7 +200,7 @@ func (p *Partition) pageGroups() (groups [][]*run) {
 		if hasPage || r.page != nil {
 			quarters = 5
 		}
-		if batches+n > sizes.pageBatches*quarters/4 || bytes+size > sizes.pageBytes*quarters/4 {
+		if batches+n > pageBatches*quarters/4 || bytes+size > sizes.pageBytes*quarters/4 {
 			end()
 		}
 		group, batches, bytes, hasPage = append(group, r), batches+n, bytes+size, hasPage || r.page != nil

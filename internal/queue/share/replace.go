@@ -44,6 +44,8 @@ func (p *Partition) configureReplacement() {
 		p.waitingKeys = nil
 		p.readFirst = 0
 	case p.waitingKeys == nil:
+		p.order.lines.Scatter()
+		p.order.keys.Scatter()
 		p.restartReplacement()
 	}
 }
@@ -73,6 +75,9 @@ func (p *Partition) isNew(offset int64) bool {
 func (p *Partition) seeUpdates(all []Update, s span) {
 	if p.waitingKeys == nil {
 		return
+	}
+	if p.readFirst > 0 {
+		p.seenBelow() // it notes the end of the backlog, also if no worker asks
 	}
 	for _, u := range all {
 		if s.first <= u.Offset && u.Offset <= s.last && p.isNew(u.Offset) {
@@ -110,7 +115,11 @@ func (p *Partition) seeUpdate(u Update) {
 
 // hasWaited reports whether a key has reached Config.ReplaceFor when a record with that timestamp arrives.
 func (p *Partition) hasWaited(w *waitingKey, published int64) bool {
-	return published-w.since >= p.cfg.ReplaceFor.Milliseconds() || time.Duration(p.now-w.seen) >= p.cfg.ReplaceFor
+	if published-w.since >= p.cfg.ReplaceFor.Milliseconds() {
+		return true
+	}
+	// The time that a new leader needs for its backlog must not change the decisions of the previous leader.
+	return p.readFirst == 0 && time.Duration(p.now-w.seen) >= p.cfg.ReplaceFor
 }
 
 // replace finishes a new record. Other finished records stay in their lines until they are stored, but this one leaves

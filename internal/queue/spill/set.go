@@ -62,8 +62,14 @@ func NewSet(store *Store) *Set {
 // smaller, and it keeps up to about a megabyte of them open.
 func NewScatteredSet(store *Store) *Set {
 	s := NewSet(store)
-	s.leafPairs, s.openLeaves = max(4, leafPairs/2), 32*openLeaves
+	s.Scatter()
 	return s
+}
+
+// Scatter gives an existing Set the sizes of NewScatteredSet.
+func (s *Set) Scatter() {
+	s.leafPairs = max(4, leafPairs/2)
+	s.openLeaves = 32 * openLeaves
 }
 
 // Len returns how many pairs there are.

@@ -9,6 +9,8 @@ import (
 type FailoverJob struct {
 	Name   string
 	Copied bool // the target has stored its record
+	// Superseded is true if its queue replaces waiting jobs, and the target's copy reaches a newer job with its key.
+	Superseded bool
 
 	// At the source:
 	MaybeAcked bool      // a worker has sent an ack, whatever the response was
@@ -29,7 +31,7 @@ func CheckFailover(jobs []FailoverJob, copied time.Time) (anomalies []string) {
 		j := &jobs[i]
 		ran := !j.Ran.IsZero()
 		switch {
-		case j.Copied && !j.MaybeAcked && !ran && !j.Dead:
+		case j.Copied && !j.Superseded && !j.MaybeAcked && !ran && !j.Dead:
 			anomalies = append(anomalies, j.Name+" is lost")
 		case j.Rejected:
 		case wasCopied(j.Acked) && (ran || j.Dead):

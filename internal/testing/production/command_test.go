@@ -142,6 +142,11 @@ var commandRows = []row{
 	{"job cancel (running) (newer)", toChangeJob, all(queueWithJob, take), steps{
 		fails(command("job cancel @:0:0"), "--running"), command("job cancel @:0:0 --running", "cancelled"),
 	}},
+	{"queue create (replacement) (unreleased)", toCreate + "; write topic @", queue, steps{
+		api("POST /v1/topics/@/messages?key=a", "old"), api("POST /v1/topics/@/messages?key=a", "new"),
+		command("queue create @ --replace-waiting 10m --dry-run", `would remove 1 job .*replacement`), ready("@", 2),
+		command("queue create @ --replace-waiting 10m"), ready("@", 1), queueHas(`"replaced":1`),
+	}},
 	{"queue create (longest running time) (newer)", toCreate, nil, steps{
 		command("queue create @ --max-running-time 10m"), queueHas("fanfold.delivery.max.running.ms"),
 	}},

@@ -44,7 +44,7 @@ func TestFailoverOfQueues(t *testing.T) {
 	for i := range uint64(longtest.Size(t, 0, 4, 60)) {
 		seed := first + i
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			if anomalies := simulateFailover(t, seed, func(kmsg.Request) {}); len(anomalies) > 0 {
+			if anomalies := simulateFailover(t, seed, false, func(kmsg.Request) {}); len(anomalies) > 0 {
 				t.Error(strings.Join(anomalies, "\n"))
 			}
 		})
@@ -54,11 +54,11 @@ func TestFailoverOfQueues(t *testing.T) {
 // TestPlantedFaultsOfFailovers changes what mirrors send, as mistakes in them would.
 func TestPlantedFaultsOfFailovers(t *testing.T) {
 	longtest.FromCI(t, "it runs whole simulations to test the checker")
-	for anomaly, plant := range map[string]func(kmsg.Request){"is lost": hideDeadLetterEnds, "is repeated": promoteWithoutStates} {
+	for anomaly, plant := range map[string]func(kmsg.Request){"is lost": hideEnds("dlq."), "is repeated": promoteWithoutStates} {
 		t.Run(anomaly, func(t *testing.T) {
 			const tries = 30
 			for i := range uint64(tries) {
-				if strings.Contains(strings.Join(simulateFailover(t, 4*i+1, plant), "\n"), anomaly) {
+				if strings.Contains(strings.Join(simulateFailover(t, 4*i+1, false, plant), "\n"), anomaly) {
 					return
 				}
 			}
@@ -67,12 +67,36 @@ func TestPlantedFaultsOfFailovers(t *testing.T) {
 	}
 }
 
-// hideDeadLetterEnds makes the mirror see no end offsets in dead-letter topics, so no state waits for their copies.
-func hideDeadLetterEnds(req kmsg.Request) {
-	if list, ok := req.(*kmsg.ListOffsetsRequest); ok {
-		for _, t := range list.Topics {
-			for i := 0; i < len(t.Partitions) && strings.HasPrefix(t.Topic, "dlq."); i++ {
-				t.Partitions[i].Timestamp = -2
+// The copy of a topic lags in each of these runs, so the source has replaced jobs whose successors the target lacks.
+func TestFailoverKeepsTheNewestJobOfEachKey(t *testing.T) {
+	longtest.FromCI(t, "it runs two whole clusters for minutes")
+	for i := range uint64(longtest.Size(t, 0, 2, 30)) {
+		seed := (longtest.Seed(t) | 1) + 2*i // an odd seed loses the source while the copy lags
+		if anomalies := simulateFailover(t, seed, true, func(kmsg.Request) {}); len(anomalies) > 0 {
+			t.Errorf("seed %d: %s", seed, strings.Join(anomalies, "\n"))
+		}
+	}
+}
+
+func TestPlantedFaultOfReplacedJobs(t *testing.T) {
+	longtest.FromCI(t, "it runs whole simulations to test the checker")
+	const tries = 30
+	for i := range uint64(tries) {
+		if strings.Contains(strings.Join(simulateFailover(t, 4*i+1, true, hideEnds("jobs")), "\n"), "is lost") {
+			return
+		}
+	}
+	t.Errorf("%d runs have not found it", tries)
+}
+
+// hideEnds makes the mirror see no end offsets in the topics with a prefix, so no state waits for their copies.
+func hideEnds(prefix string) func(kmsg.Request) {
+	return func(req kmsg.Request) {
+		if list, ok := req.(*kmsg.ListOffsetsRequest); ok {
+			for _, t := range list.Topics {
+				for i := 0; i < len(t.Partitions) && strings.HasPrefix(t.Topic, prefix); i++ {
+					t.Partitions[i].Timestamp = -2
+				}
 			}
 		}
 	}
@@ -92,6 +116,7 @@ type failover struct {
 	rng        *rand.Rand
 	queues     []string
 	deadQueues []string
+	replaces   bool                   // the queues debounce their jobs
 	lagging    atomic.Pointer[string] // the topic that the mirrors do not get
 
 	mu   sync.Mutex
@@ -102,13 +127,14 @@ type failoverJob struct {
 	history.FailoverJob
 	queue     string
 	partition int
+	key       int
 	offset    int64 // −1: its publish was not confirmed
 }
 
-func simulateFailover(t *testing.T, seed uint64, plant func(kmsg.Request)) (anomalies []string) {
+func simulateFailover(t *testing.T, seed uint64, replaces bool, plant func(kmsg.Request)) (anomalies []string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		f := &failover{t: t, rng: randOf(seed, "failover"), jobs: map[string]*failoverJob{}}
+		f := &failover{t: t, replaces: replaces, rng: randOf(seed, "failover"), jobs: map[string]*failoverJob{}}
 		tap := func(req kmsg.Request) {
 			plant(req)
 			f.tap(req)
@@ -183,6 +209,9 @@ func (f *failover) run(inSync bool) []string {
 // disturb gives both clusters faults, and lets the copy of one topic fall behind.
 func (f *failover) disturb(ctx context.Context, lasts time.Duration) {
 	topics := slices.Concat(f.queues, f.deadQueues)
+	if f.replaces {
+		topics = f.queues
+	}
 	f.lagging.Store(&topics[f.rng.IntN(len(topics))])
 	var running sync.WaitGroup
 	for _, w := range []*workload{f.source, f.target} {
@@ -245,6 +274,9 @@ func (f *failover) createQueues(ctx context.Context) {
 		_, err := c.Admin.CreateTopic(ctx, 2, -1, configs, name)
 		f.must(err)
 		settings := slices.DeleteFunc(slices.Clone(failoverSettings), func(string) bool { return f.rng.IntN(3) > 0 })
+		if f.replaces {
+			settings = append(settings, `"replace_waiting":"5s"`)
+		}
 		create(name, append(settings, `"visibility":"5s"`)...)
 		f.queues = append(f.queues, name)
 		if !strings.Contains(strings.Join(settings, ""), "dlq.shared") {
@@ -297,13 +329,16 @@ func (f *failover) publish(ctx context.Context, u *failoverUser) {
 		path := fmt.Sprintf("topics/%s/messages?key=%d&partition=%d&id=%d&priority=%d", u.queue, key, key%2, n, u.rng.IntN(3))
 		if u.rng.IntN(20) == 0 {
 			path += "&delay=12s"
+		} else if f.replaces {
+			path += "&delay=2s"
 		}
+		f.update(name, func(j *failoverJob) {
+			j.queue = u.queue
+			j.key = key
+			j.partition = key % 2
+		})
 		if answer, ok := u.call(ctx, http.MethodPost, path, name); ok {
-			f.update(name, func(j *failoverJob) {
-				j.queue = u.queue
-				j.partition = key % 2
-				j.offset = answer.Offset
-			})
+			f.update(name, func(j *failoverJob) { j.offset = answer.Offset })
 		}
 	}
 }
@@ -358,10 +393,23 @@ func (f *failover) promoteByForce() {
 		stored := false
 		for i := range mirrors {
 			m := &mirrors[i]
-			stored = stored || m.Topic == j.queue && j.offset >= m.Starts[j.partition] && j.offset < m.PromotedAt[j.partition]
+			if f.replaces && m.Topic == j.queue {
+				j.Superseded = f.hasNewer(j, m.PromotedAt[j.partition])
+			}
+			stored = stored || m.Topic == j.queue && j.offset >= 0 && j.offset >= m.Starts[j.partition] && j.offset < m.PromotedAt[j.partition]
 		}
 		j.Copied = j.Copied && stored
 	}
+}
+
+// hasNewer reports whether a newer job with the same key may be below an offset. An unconfirmed job can be anywhere.
+func (f *failover) hasNewer(j *failoverJob, end int64) bool {
+	for _, other := range f.jobs {
+		if other.queue == j.queue && other.key == j.key && (other.offset < 0 || other.offset > j.offset && other.offset < end) {
+			return true
+		}
+	}
+	return false
 }
 
 // drain finishes the jobs and dead letters of the target, and returns the anomalies.

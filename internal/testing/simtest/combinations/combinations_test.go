@@ -3,6 +3,7 @@
 package combinations
 
 import (
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -20,12 +21,25 @@ import (
 )
 
 func TestSettingsInAnyCombination(t *testing.T) {
-	eachSeed(t, longtest.Seed(t), longtest.Count(t, 10, 60, 2000), func(t *testing.T, seed uint64) {
+	tryCombinations(t, longtest.Count(t, 10, 60, 2000), nil)
+}
+
+// Settings that remove jobs are drawn rarely, so replacement gets stories of its own.
+func TestReplacementInAnyCombination(t *testing.T) {
+	tryCombinations(t, longtest.Count(t, 2, 10, 500), map[string]string{setting.ReplaceWaiting: "2000"})
+}
+
+// tryCombinations runs stories with random settings, and with the fixed ones.
+func tryCombinations(t *testing.T, seeds int, fixed map[string]string) {
+	t.Helper()
+	eachSeed(t, longtest.Seed(t), seeds, func(t *testing.T, seed uint64) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		// Calls on a single node take no virtual time, so only a cluster shows what happens while one is under way.
 		cluster := simtest.Config{Seed: seed, Nodes: pick(rng, 1, 3), Network: simnet.Config{MaxDelay: 2 * time.Millisecond}}
 		simrig.Run(t, cluster, func(r *simrig.Rig) {
-			s := begin(r, rng, drawSettings(rng, true), drawWorkload(rng))
+			settings := drawSettings(rng, true)
+			maps.Copy(settings, fixed)
+			s := begin(r, rng, settings, drawWorkload(rng))
 			defer s.end()
 			s.run(100)
 			s.drain()

@@ -61,6 +61,7 @@ func (m *model) add(j *job) {
 	m.jobs[j.Place] = j
 	m.open[j.Partition] = append(m.open[j.Partition], j)
 	m.noteOverflow(j.Partition)
+	m.noteReplaced(j.Partition)
 }
 
 // advance applies what happens by itself until now: locks end, and jobs expire.
@@ -75,6 +76,7 @@ func (m *model) advance(now time.Time) {
 			j.doubtful = j.doubtful || m.mayExpire(j, now.Add(slack))
 		}
 		m.noteOverflow(int32(partition))
+		m.noteReplaced(int32(partition))
 	}
 	m.starts = slices.DeleteFunc(m.starts, func(s start) bool { return now.Sub(s.at) > time.Minute })
 }
@@ -96,6 +98,20 @@ func (m *model) noteOverflow(partition int32) {
 		tooMany := m.config.MaxJobs >= 0 && jobs > m.config.MaxJobs
 		tooLarge := m.config.MaxBytes >= 0 && bytes > m.config.MaxBytes
 		j.doubtful = j.doubtful || tooMany || tooLarge
+	}
+}
+
+// noteReplaced marks the jobs that a newer one may have replaced. So drain still demands the newest job of each key, and
+// each job that has run. A job whose lock has expired may never have been stored as delivered.
+func (m *model) noteReplaced(partition int32) {
+	if m.config.ReplaceMillis == 0 {
+		return
+	}
+	hasNewer := map[string]bool{}
+	for _, j := range slices.Backward(m.open[partition]) {
+		hasRun := j.snoozed || j.failures > 0 && !j.lost
+		j.doubtful = j.doubtful || hasNewer[j.key] && !hasRun
+		hasNewer[j.key] = j.key != ""
 	}
 }
 
@@ -131,6 +147,9 @@ func (m *model) reconfigure(config configs.ShareGroupConfig) {
 	m.config = config
 	for _, j := range m.jobs {
 		m.noteUsedUp(j)
+	}
+	for partition := range m.open {
+		m.noteReplaced(int32(partition))
 	}
 }
 

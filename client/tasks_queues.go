@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -107,50 +106,25 @@ func (c *Client) createTaskQueue(ctx context.Context, queue string, options Queu
 
 // warnOfShortRetries logs if a queue's retries would not outlast a deploy. backoff is the worker's own, or nil.
 func (c *Client) warnOfShortRetries(ctx context.Context, queue string, backoff func(int) time.Duration) {
-	describe := queuewire.Describe{Queue: queuewire.Queue{Topic: queue, Group: queue}, Details: queuewire.Details{Configs: true}}
-	a, err := c.call(ctx, queuewire.Call{Describe: &describe}, "a Fanfold broker is required")
-	if ctx.Err() != nil {
-		return
+	spec := queuewire.Spec{Queue: queuewire.Queue{Topic: queue, Group: queue}, Mode: queuewire.OnlyCreate, DryRun: true}
+	a, err := c.call(ctx, queuewire.Call{Create: &spec}, "a Fanfold broker is required")
+	if err != nil || a.Made.Retries == nil || a.Made.Retries.MaxDeliveries < 0 {
+		return // the subscription reports outages and refusals
 	}
-	if err != nil || a.Described.ConfigsHidden {
-		cause := cmp.Or(err, errors.New("this user may not read the queue's settings"))
-		c.log.Info("cannot check for how long the queue retries a failed job", "queue", queue, "cause", cause)
-		return
-	}
-	if period := retryPeriod(a.Described.Configs, backoff); period < shortRetries {
+	if period := retryPeriod(a.Made.Retries, backoff); period < shortRetries {
 		text := fmt.Sprintf("the queue retries a failed job for only %d seconds, so a deploy or a short outage can turn jobs into dead letters", period/time.Second)
-		c.log.Warn(text, "queue", queue, "remedy", "fanfold queue create "+queue+" --max-deliveries 17 --backoff 10s --max-backoff 1h")
+		c.log.Warn(text, "queue", queue, "remedy", "fanfold queue create "+queue+" --retry-for 8h --backoff 10s")
 	}
 }
 
-// retryPeriod adds up the pauses between a job's attempts, until they reach shortRetries.
-func retryPeriod(configs []queuewire.Config, backoff func(int) time.Duration) (total time.Duration) {
-	texts := map[string]string{}
-	numbers := map[string]int64{}
-	for _, config := range configs {
-		if config.Value != nil {
-			texts[config.Name] = *config.Value
-			numbers[config.Name], _ = strconv.ParseInt(*config.Value, 10, 64) // 0 for those that are text
-		}
-	}
-	limit := int(numbers[setting.Deliveries])
-	if limit < 0 {
-		return shortRetries
-	}
-	first := numbers[setting.Backoff]
-	if backoff == nil && first == 0 {
+// retryPeriod returns how long a job is retried, up to about shortRetries. A worker's own backoff overrides the queue's.
+func retryPeriod(r *queuewire.Retries, backoff func(int) time.Duration) time.Duration {
+	if backoff == nil && r.PeriodMillis == 0 {
 		backoff = growing
 	}
-	for attempt := 1; attempt < limit && total < shortRetries; attempt++ {
-		var pause time.Duration
-		if backoff != nil {
-			pause = backoff(attempt)
-		}
-		if pause == 0 && first > 0 {
-			millis := setting.BackoffMillis(texts[setting.BackoffPolicy], first, numbers[setting.MaxBackoff], attempt)
-			pause = time.Duration(millis) * time.Millisecond
-		}
-		total += pause
+	var own time.Duration
+	for attempt := 1; backoff != nil && attempt < r.MaxDeliveries && own < shortRetries; attempt++ {
+		own += backoff(attempt)
 	}
-	return total
+	return cmp.Or(own, time.Duration(min(r.PeriodMillis, shortRetries.Milliseconds()))*time.Millisecond)
 }

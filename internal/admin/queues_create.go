@@ -25,6 +25,8 @@ type MadeQueue struct {
 
 	PushSecret string `json:"push_secret,omitempty"` // if it was just made
 	WasDeleted bool   `json:"was_deleted,omitempty"` // a deleted queue is made again, and its finished jobs run again
+
+	Retries *queuewire.Retries `json:"retries,omitempty"`
 }
 
 // MadeQueueOf returns what to tell of the result of a spec.
@@ -32,7 +34,7 @@ func MadeQueueOf(spec queuewire.Spec, made *queuewire.Made) *MadeQueue {
 	m := &MadeQueue{
 		Topic: spec.Topic, Group: spec.Group, DeadTopic: made.DeadTopic, Existed: made.Existed, Jobs: made.Jobs, DryRun: spec.DryRun,
 		Created: []CreatedTopic{}, Changes: []TopicChanged{}, Notes: append([]string{}, made.Notes...), PushSecret: made.PushSecret,
-		Effect: made.Effect, WasDeleted: made.WasDeleted,
+		Effect: made.Effect, WasDeleted: made.WasDeleted, Retries: made.Retries,
 	}
 	for _, t := range made.Created {
 		created := CreatedTopic{Name: t.Name, Result: "would be created", Partitions: t.Partitions, Replicas: int16(t.Replicas)}

@@ -64,7 +64,6 @@ func (s *stage) runsOnly(want string) {
 	s.awaitLines(w, "start ", len(strings.Fields(want)))
 	s.stop(w)
 	s.equal("starts", starts(w), want)
-	s.equal("a warning about settings that the worker may not read", strings.Contains(w.Stderr(), shortRetriesWarning), "false")
 }
 
 // The producers and the worker have only the permissions of their roles.
@@ -161,6 +160,10 @@ func existingTaskQueue(s *stage) {
 	s.finish(Plan{Verb: Publish, User: admin, Messages: messagesNamed("a")})
 	w := s.drive(Plan{Verb: Work, User: admin})
 	s.awaitLines(w, "start a ", 1)
-	await(s.T, "the warning", func() bool { return strings.Contains(w.Stderr(), shortRetriesWarning+"15 seconds") })
+	withWorkerRole := s.work(1)
+	const warning = shortRetriesWarning + "15 seconds"
+	await(s.T, "the warnings", func() bool {
+		return strings.Contains(w.Stderr(), warning) && strings.Contains(withWorkerRole.Stderr(), warning)
+	})
 	s.equal("the retries", s.retrySettings(), "default 1000")
 }

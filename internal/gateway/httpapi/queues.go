@@ -25,6 +25,7 @@ type spec struct {
 	Replicas        *int16            `json:"replicas"`
 	From            *string           `json:"from"`
 	IfDeleted       *string           `json:"if_deleted"`
+	IfExists        *string           `json:"if_exists"`
 	RetryFor        *string           `json:"retry_for"`
 	DeadLetters     *string           `json:"dead_letter_topic"`
 	DeadLetterQueue string            `json:"dead_letter_queue"`
@@ -91,6 +92,13 @@ func (r *request) parseSpec() (queuewire.Spec, error) {
 		if !s.KeepDeleted && *body.IfDeleted != "rerun" {
 			r.fail("if_deleted is %.50q; it must be refuse or rerun", *body.IfDeleted)
 		}
+	}
+	switch {
+	case body.IfExists == nil, *body.IfExists == "change":
+	case *body.IfExists == "keep":
+		s.Mode = queuewire.OnlyCreate
+	default:
+		r.fail("if_exists is %.50q; it must be keep or change", *body.IfExists)
 	}
 	if body.Partitions != nil {
 		s.Partitions = *body.Partitions

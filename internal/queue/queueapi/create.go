@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // Declaration is a queue of a gateway to create or to change, with the gateway's definitions for it.
@@ -112,6 +113,9 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 		return Entry{}, nil, classify(err, Unavailable)
 	}
 	e := catalog.LookUp(m.Image, d.Queue)
+	if d.Mode == queuewire.OnlyCreate && !ofGateway && e.Works() && (m.made.Existed || !d.DryRun) {
+		m.made.Retries = retriesOf(&inner(s).Effective(d.Queue, e.Configs).Share)
+	}
 	if !d.DryRun {
 		if m.made.Removes != nil { // SQS and earlier clients cannot show it
 			inner(s).Log().Warn("a change of a queue's settings removes jobs", "topic", d.Topic, "group", d.Group, "removes", m.made.Removes.String())
@@ -128,6 +132,14 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 		}
 	}
 	return e, &m.made, nil
+}
+
+func retriesOf(c *configs.ShareGroupConfig) *queuewire.Retries {
+	r := &queuewire.Retries{MaxDeliveries: int(c.DeliveryCountLimit)}
+	for failures := 1; failures < r.MaxDeliveries && c.BackoffMillis > 0; failures++ {
+		r.PeriodMillis += int64(setting.BackoffMillis(c.BackoffPolicy, c.BackoffMillis, c.MaxBackoffMillis, failures))
+	}
+	return r
 }
 
 // checkSpec refuses what is wrong whatever exists.

@@ -121,6 +121,17 @@ type Made struct {
 	// WasDeleted says that the spec made a deleted queue again without saying where it begins, so its finished
 	// jobs run again. Spec.KeepDeleted would have refused that.
 	WasDeleted bool `json:"was_deleted,omitempty"`
+
+	// Retries is set with OnlyCreate, whose caller cannot know which settings apply. Brokers before 0.7 leave it out.
+	Retries *Retries `json:"retries,omitempty"`
+}
+
+// Retries summarizes how a queue retries a failing job. Workers can observe that, so it needs no permission to read configs.
+type Retries struct {
+	// MaxDeliveries is the delivery limit, or −1 if there is none.
+	MaxDeliveries int `json:"max_deliveries"`
+	// PeriodMillis is the sum of the pauses between the attempts, without jitter. It is 0 if there is no limit.
+	PeriodMillis int64 `json:"period_ms"`
 }
 
 // Topic describes a topic.

@@ -134,18 +134,15 @@ class Queues(InProcess):
         before = {}
 
         async def interfere(method, path, *args, **options):
-            response = await call(method, path, *args, **options)
-            if "dry_run" in path:
+            if method == "PUT":
                 await call("PUT", "/v1/queues/q", '{"max_deliveries":3,"max_backoff":"2s"}')
                 before.update(self.configs("q"))
-            return response
+            return await call(method, path, *args, **options)
 
         settings = {"priorities": True, "max_running_time": 60, "dedup_window": 60, "rate": "5/1s"}
         with mock.patch.object(transport, "call", interfere):
             self.application(queues={"q": settings})[1].enqueue(DAY)
-        after = self.configs("q")
-        self.assertEqual({name: after[name] for name in before}, before)
-        self.assertLessEqual({after[name] for name in after.keys() - before.keys()}, {"0", "false", "none"})
+        self.assertEqual(self.configs("q"), before)
 
     def test_a_deleted_queue_is_not_recreated(self):
         self.application()[1].enqueue(DAY)

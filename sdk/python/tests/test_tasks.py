@@ -22,7 +22,6 @@ from pydantic import BaseModel, SecretStr
 
 from fanfold import BatchError, Fanfold, FanfoldError, InvalidArguments, NotATask, Tasks, UnknownTask, current_job
 from fanfold._arguments import Arguments, Mismatch
-from fanfold._task_queues import retry_seconds
 from fanfold.testing import as_current_job, make_job, record_tasks
 
 
@@ -208,11 +207,13 @@ class TaskTests(FakeNodes):
             self.tasks.enqueue_batch([task.prepare("a"), other.prepare(""), task.prepare("c"), other.prepare("d")])
         self.assertEqual([getattr(result, "name", None) for result in raised.exception.results], ["a", None, "c", "d"])
 
-    def test_an_uncertain_creation_is_checked_instead_of_repeated(self):
+    def test_an_uncertain_creation_on_0_6_is_checked_instead_of_repeated(self):
         def creations():
-            return [call for call in self.calls if "max_deliveries" in call]
+            return [call for call in self.calls if "max_deliveries" in call and "if_exists" not in call]
 
         def respond(call):
+            if "if_exists" in call:
+                return problem(400, "invalid", detail='json: unknown field "if_exists"')
             if "dry_run" in call:
                 return {"existed": bool(creations())}
             return OK if call["action"] == "batch" else problem(503, "unavailable")
@@ -233,15 +234,3 @@ class TaskTests(FakeNodes):
     def test_errors_can_cross_a_process_pool(self):
         for error in (UnknownTask("a"), InvalidArguments("a", "b"), NotATask()):
             self.assertEqual(str(pickle.loads(pickle.dumps(error))), str(error))
-
-    def test_how_long_retries_last(self):
-        for limit, policy, seconds in [
-            (17, "exponential", 30310),
-            (4, "linear", 60),
-            (4, "fixed", 30),
-            (1, "fixed", 0),
-        ]:
-            backoff = {"ms": "10000", "max.ms": "3600000", "policy": policy}
-            configs = {f"fanfold.retry.backoff.{name}": value for name, value in backoff.items()}
-            self.assertEqual(retry_seconds({"share.delivery.count.limit": str(limit), **configs}), seconds)
-        self.assertEqual(retry_seconds({"share.delivery.count.limit": "-1"}), float("inf"))

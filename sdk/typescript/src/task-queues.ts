@@ -12,11 +12,13 @@ const RETRIES = { maxDeliveries: 17, backoff: 10_000 };
 /** How long a rolling deploy may take, during which old workers fail the jobs of new tasks. */
 const SHORT_RETRIES_MS = 600_000;
 const KEEP_DELETED = { if_deleted: "refuse" };
+const KEEP_EXISTING = { if_exists: "keep" };
 
 interface Made {
   existed: boolean;
   changes: { what: string; before: string }[];
   notes: string[];
+  retries?: { max_deliveries: number; period_ms: number };
 }
 
 export function creationBody(options: TaskQueueOptions): string {
@@ -27,15 +29,26 @@ export function creationBody(options: TaskQueueOptions): string {
 
 async function createIfMissing(transport: Transport, queue: string, body: string, signal: AbortSignal): Promise<void> {
   const path = queuePath(queue, undefined);
-  const found = await transport.call<Made>("PUT", `${path}&dry_run=true`, JSON.stringify(KEEP_DELETED), { signal });
-  if (found.existed) return;
-  const made = await transport.call<Made>("PUT", path, body, { repeatable: false, signal });
+  const conditional = JSON.stringify({ ...(JSON.parse(body) as object), ...KEEP_EXISTING });
+  const made = await transport.call<Made>("PUT", path, conditional, { signal }).catch((error: unknown) => {
+    if (error instanceof FanfoldError && error.message.includes('unknown field "if_exists"')) return createInSteps(transport, path, body, signal);
+    throw error;
+  });
+  if (made.existed) return;
   for (const note of made.notes) transport.warn(`queue "${queue}": ${withOptionNames(note)}`);
+}
+
+/** Creates a queue on Fanfold 0.6, whose PUT cannot be conditional. */
+async function createInSteps(transport: Transport, path: string, body: string, signal: AbortSignal): Promise<Made> {
+  const found = await transport.call<Made>("PUT", `${path}&dry_run=true`, JSON.stringify(KEEP_DELETED), { signal });
+  if (found.existed) return found;
+  const made = await transport.call<Made>("PUT", path, body, { repeatable: false, signal });
   if (made.existed && made.changes.length > 0) {
-    // Someone else created the queue between the two requests. A PUT cannot be conditional, so it is undone.
+    // Someone else created the queue between the two requests.
     const configs = Object.fromEntries(made.changes.map(({ what, before }) => [what, before]));
     await transport.call("PUT", path, JSON.stringify({ configs, ...KEEP_DELETED }));
   }
+  return made;
 }
 
 /** Creates a queue if it is missing. It waits through an outage until the signal aborts. */
@@ -57,29 +70,11 @@ export async function ensureQueue(transport: Transport, queue: string, body: str
   }
 }
 
-/** Adds up the pauses between a job's attempts. The broker lists only explicitly set configs. */
-function retryPeriod(configs: Map<string, string>): number {
-  const attempts = Number(configs.get("share.delivery.count.limit") ?? 5);
-  if (attempts < 0) return Infinity;
-  const first = Number(configs.get("fanfold.retry.backoff.ms") ?? 0);
-  const longest = Number(configs.get("fanfold.retry.backoff.max.ms") ?? 3_600_000);
-  const policy = configs.get("fanfold.retry.backoff.policy") ?? "exponential";
-  let total = 0;
-  let pause = first;
-  for (let attempt = 1; attempt < attempts; attempt++) {
-    total += Math.min(pause, longest);
-    if (policy === "linear") pause += first;
-    if (policy === "exponential") pause *= 2;
-  }
-  return total;
-}
-
 export async function warnOfShortRetries(transport: Transport, queue: string, signal: AbortSignal): Promise<void> {
-  const { configs } = await transport.call<{ configs: { name: string; value: string }[] }>("GET", queuePath(queue, undefined), undefined, { signal });
-  const period = retryPeriod(new Map(configs.map(({ name, value }) => [name, value])));
-  if (period >= SHORT_RETRIES_MS) return;
+  const { retries } = await transport.call<Made>("PUT", `${queuePath(queue, undefined)}&dry_run=true`, JSON.stringify(KEEP_EXISTING), { signal });
+  if (!retries || retries.max_deliveries < 0 || retries.period_ms >= SHORT_RETRIES_MS) return;
   transport.warn(
-    `queue "${queue}" retries a failed job for only ${Math.floor(period / 1000)} seconds, so a deploy or a short outage can turn jobs into ` +
-      `dead letters; run: fanfold queue create ${queue} --max-deliveries 17 --backoff 10s --max-backoff 1h`,
+    `queue "${queue}" retries a failed job for only ${Math.floor(retries.period_ms / 1000)} seconds, so a deploy or a short outage can turn jobs into ` +
+      `dead letters; run: fanfold queue create ${queue} --retry-for 8h --backoff 10s`,
   );
 }

@@ -62,9 +62,10 @@ test("close waits for an enqueue, which ignores the client's encode option", lim
   assert.deepEqual(message.headers.map(({ value }) => value), ["application/json", "a"]);
 });
 
-test("a queue that someone creates at the same moment keeps its settings", limit, async (t) => {
+test("on 0.6, a queue that someone creates at the same moment keeps its settings", limit, async (t) => {
   const changed = { existed: true, notes: [], changes: [{ what: "share.delivery.count.limit", before: "3", after: "17" }] };
-  const { calls, task } = await withTask(t, (call) => (call.dry_run && { existed: false }) || (call.messages ? ok : changed));
+  const refusal = problem(400, "invalid", { detail: 'json: unknown field "if_exists"' });
+  const { calls, task } = await withTask(t, (call) => (call.if_exists && refusal) || (call.dry_run && { existed: false }) || (call.messages ? ok : changed));
   await task.enqueue({});
   assert.deepEqual(calls.find((call) => call.configs).configs, { "share.delivery.count.limit": "3" });
 });

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/setting"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 func TestDeclaringADeletedQueue(t *testing.T) {
@@ -93,5 +95,18 @@ func TestNotesAndWarningsNameTheField(t *testing.T) {
 		check(fmt.Sprint(s.want(1, "PUT /v1/queues/q", `{"from":"end"}`, http.StatusOK).Notes), `"from"`)
 		check(fmt.Sprint(s.want(1, "PUT /v1/queues/q?group=new&dry_run=true", "", http.StatusOK).Notes), `"from"`)
 		check(s.want(1, "PUT /v1/schedules/s", `{"topic":"q","cron":"0 0 * * *","message":{"headers":[{"key":"fanfold.ttl","value":"1h"}]}}`, http.StatusCreated).Warning, "ttl_headers")
+	})
+}
+
+func TestConditionalDeclarationKeepsTheSettings(t *testing.T) {
+	withAPI(t, 1, `{"max_deliveries":4,"backoff":"10s"}`, func(s *apiRig) {
+		s.want(1, "PUT /v1/queues/q", `{"if_exists":"skip"}`, http.StatusBadRequest)
+		for queue, want := range map[string]queuewire.Retries{"q": {MaxDeliveries: 4, PeriodMillis: 70_000}, "new": {MaxDeliveries: -1}} {
+			var made struct{ Retries queuewire.Retries }
+			_, err := s.client.Call(s.T.Context(), 1, "PUT", "/v1/queues/"+queue, []byte(`{"if_exists":"keep","max_deliveries":-1}`), &made)
+			if err != nil || made.Retries != want {
+				s.T.Errorf("%s has %+v, %v; want %+v", queue, made.Retries, err, want)
+			}
+		}
 	})
 }

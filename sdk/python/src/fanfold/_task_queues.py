@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import math
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
 
@@ -20,6 +19,7 @@ from ._wire import WAS_DELETED, FanfoldError, Json, queue_path
 RETRIES: QueueOptions = {"max_deliveries": 17, "backoff": 10, "max_backoff": 3600}  # about eight hours
 SHORT_RETRIES = 600  # seconds; a rolling deploy can take this long
 KEEP_DELETED = {"if_deleted": "refuse"}
+KEEP_EXISTING = {"if_exists": "keep"}
 
 
 def _creation_body(settings: QueueOptions) -> Json:
@@ -30,17 +30,27 @@ def _creation_body(settings: QueueOptions) -> Json:
 
 async def _create_if_missing(transport: Transport, queue: str, body: Json) -> None:
     path = queue_path(queue, None)
-    found = await transport.call("PUT", f"{path}&dry_run=true", json.dumps(KEEP_DELETED))
-    if found["existed"]:
-        return
-    made = await transport.call("PUT", path, json.dumps(body), repeatable=False)
+    try:
+        made = await transport.call("PUT", path, json.dumps(body | KEEP_EXISTING))
+    except FanfoldError as error:
+        if 'unknown field "if_exists"' not in error.message:
+            raise
+        made = await _create_in_steps(transport, path, body)
     if not made["existed"]:
         for note in made["notes"]:
             log.warning('queue "%s": %s', queue, note)
-    elif made["changes"]:
-        # Someone else created the queue between the two requests. A PUT cannot be conditional, so it is undone.
+
+
+async def _create_in_steps(transport: Transport, path: str, body: Json) -> Json:
+    """Creates a queue on Fanfold 0.6, whose PUT cannot be conditional."""
+    found = await transport.call("PUT", f"{path}&dry_run=true", json.dumps(KEEP_DELETED))
+    if found["existed"]:
+        return found
+    made = await transport.call("PUT", path, json.dumps(body), repeatable=False)
+    if made["existed"] and made["changes"]:  # someone else created the queue between the two requests
         theirs = {change["what"]: change["before"] for change in made["changes"]}
         await transport.call("PUT", path, json.dumps({"configs": theirs, **KEEP_DELETED}))
+    return made
 
 
 async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError | None:
@@ -67,45 +77,26 @@ async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError 
         failures += 1
 
 
-def _delivery_limit(configs: Mapping[str, str]) -> int:
-    return int(configs.get("share.delivery.count.limit", 5))
-
-
-def retry_seconds(configs: Mapping[str, str]) -> float:
-    """Returns the sum of the pauses between a job's attempts, without jitter. The broker omits default values."""
-    attempts = _delivery_limit(configs)
-    if attempts < 0:
-        return math.inf
-    first = int(configs.get("fanfold.retry.backoff.ms", 0))
-    longest = int(configs.get("fanfold.retry.backoff.max.ms", 3_600_000))
-    policy = configs.get("fanfold.retry.backoff.policy", "exponential")
-    total = 0
-    pause = min(first, longest)
-    for _ in range(attempts - 1):
-        total += pause
-        growth = {"fixed": 0, "linear": first}.get(policy, pause)
-        pause = min(pause + growth, longest)
-    return total / 1000
-
-
 async def _check_retries(transport: Transport, queue: str) -> int | None:
-    """Warns of short retries. Returns the queue's delivery limit, or None if the worker cannot read it."""
+    """Warns of short retries. Returns the queue's delivery limit, or None if the broker does not report it."""
     try:
-        described = await transport.call("GET", queue_path(queue, None))
+        found = await transport.call("PUT", f"{queue_path(queue, None)}&dry_run=true", json.dumps(KEEP_EXISTING))
     except FanfoldError as error:
         log.info('cannot check for how long queue "%s" retries a failed job: %s', queue, error)
         return None
-    configs = {config["name"]: config["value"] for config in described["configs"]}
-    lasts = retry_seconds(configs)
-    if lasts < SHORT_RETRIES:
+    if "retries" not in found:  # the queue does not exist, which the subscription reports
+        return None
+    limit: int = found["retries"]["max_deliveries"]
+    lasts = found["retries"]["period_ms"] / 1000
+    if limit > 0 and lasts < SHORT_RETRIES:
         log.warning(
             'queue "%s" retries a failed job for only %d seconds, so a deploy or a short outage can turn jobs into '
-            "dead letters; run: fanfold queue create %s --max-deliveries 17 --backoff 10s --max-backoff 1h",
+            "dead letters; run: fanfold queue create %s --retry-for 8h --backoff 10s",
             queue,
             lasts,
             queue,
         )
-    return _delivery_limit(configs)
+    return limit
 
 
 class TaskQueues:

@@ -36,6 +36,8 @@ FRESH = 2.0
 FIRST_ANSWER = 3.0
 # Each reason needs a request of its own, and each open request a connection.
 MAX_OPEN_FAILURES = 8
+# With more unconfirmed failure requests than this, the worker slows down instead of hoarding failed jobs.
+MAX_QUEUED_FAILURES = 64
 # After so many failed requests a nack leaves out its stack trace, which a proxy may be refusing.
 DETAILS_WITHIN = 10
 # Most handlers return within this time after a shutdown has begun, and need no extension that reports it.
@@ -164,6 +166,7 @@ class Leases:
         # The jobs that have succeeded without a confirmed ack, oldest first: the time, and the receipt.
         self._successes: dict[str, tuple[float, str]] = {}
         self._open_failures = asyncio.Semaphore(MAX_OPEN_FAILURES)
+        self._queued_failures = 0
         self._requests = OpenRequests()
         self._closed = False
 
@@ -246,9 +249,16 @@ class Leases:
         self._unsent = []
 
     async def _deliver_failure(self, leases: list[Lease]) -> None:
-        async with self._open_failures:
-            # A slow one continues, but gives up its slot: its partition may have no leader.
-            await asyncio.wait([spawn(self.deliver(leases, repeated=False))], timeout=FIRST_ANSWER)
+        self._queued_failures += 1
+        try:
+            async with self._open_failures:
+                # A slow one continues, but gives up its slot: its partition may have no leader.
+                await asyncio.wait([spawn(self.deliver(leases, repeated=False))], timeout=FIRST_ANSWER)
+        finally:
+            self._queued_failures -= 1
+
+    def has_failure_backlog(self) -> bool:
+        return self._queued_failures > MAX_QUEUED_FAILURES
 
     async def deliver(self, leases: list[Lease], repeated: bool) -> None:
         """Sends the verdict that the leases share, until the broker accepts or refuses it."""

@@ -251,6 +251,9 @@ class Worker:
             await self._start(leases)
             if self._last_attempt_given_back:
                 await self._wait_for_last_attempt()
+            if self._leases.has_failure_backlog():
+                # The pause is limited, because the failures may belong to one partition that has no leader.
+                await until(lambda: self._stopping or not self._leases.has_failure_backlog(), FIRST_ANSWER)
 
     def _free_handlers(self) -> int:
         return 0 if self.retiring or is_isolating() else self._concurrency - len(self._running) - self._waiting

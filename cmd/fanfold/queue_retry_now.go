@@ -31,7 +31,7 @@ terms.
 
 Fix the cause first, because each retry counts as an attempt: a job that fails
 again gets its next backoff, or becomes a dead letter. Use --count to try a few
-jobs before the others.`,
+jobs before the others; it picks the oldest jobs each time.`,
 		Example: `  fanfold queue peek emails --state retrying
   fanfold queue retry-now emails --count 5
   fanfold queue retry-now emails --reason timeout --rate 100
@@ -86,6 +86,9 @@ func (a *app) retryNow(ctx context.Context, c *admin.Client, r *steps.RetryNow, 
 	}
 	if result.Note != "" {
 		a.note(result.Note)
+	}
+	if result.Jobs == 0 && err == nil {
+		a.note(`no retrying job matches; for dead letters use "queue redrive", and for a push queue whose endpoint was down use "queue resume"`)
 	}
 	return cmp.Or(a.say("%s: %s", result.Result, units.Plural(result.Jobs, "job")), err)
 }

@@ -19,10 +19,10 @@ type ErrorGroups struct {
 	shapes map[errorShape]*shapeCounts
 }
 
-// These limit an ErrorGroups to a few megabytes.
+// These limit an ErrorGroups to about ten megabytes.
 const (
 	maxSpellings      = 8
-	maxShapes         = 100
+	maxShapes         = 300
 	maxGroupsPerShape = 50
 	// comparedBytes and comparedWords limit the part of an error that is compared, so that its search fits in a filter.
 	comparedBytes = 300
@@ -37,7 +37,7 @@ type errorShape struct {
 	// kind is the first word if it looks like the type of an exception.
 	kind  string
 	words int
-	// continues is true if the error has more text than is compared.
+	// continues is true if the error's first line has more text than is compared.
 	continues bool
 	shortened bool
 }
@@ -70,12 +70,17 @@ func (g *ErrorGroups) Add(text string, jobs int64) {
 }
 
 func splitError(text string) (errorShape, []string) {
-	compared := strings.ToValidUTF8(text[:min(len(text), comparedBytes)], "")
+	// Later lines tend to have a query or a response, which differ for each job.
+	line := text
+	if end := strings.IndexAny(text, "\r\n"); end > 0 {
+		line = text[:end]
+	}
+	compared := strings.ToValidUTF8(line[:min(len(line), comparedBytes)], "")
 	words := strings.Split(compared, " ")
 	shape := errorShape{
 		words:     min(len(words), comparedWords),
-		continues: len(compared) < len(text) || len(words) > comparedWords,
-		shortened: strings.HasSuffix(text, queuewire.Ellipsis),
+		continues: len(compared) < len(line) || len(words) > comparedWords,
+		shortened: strings.HasSuffix(line, queuewire.Ellipsis),
 	}
 	if first := words[0]; strings.HasSuffix(first, ":") && !strings.ContainsAny(first, "0123456789@/") {
 		shape.kind = first
@@ -123,20 +128,36 @@ type ErrorGroup struct {
 	Jobs   int64
 	// Shortened is true if only the beginning of these errors is stored.
 	Shortened bool
+
+	kind string
 }
 
-// Largest returns the n groups with the most jobs, in descending order.
+// Largest returns up to n groups, in descending order of their jobs. Each type of error gets a group before any gets a
+// second, so that an outage with many wordings cannot fill the list.
 func (g *ErrorGroups) Largest(n int) []ErrorGroup {
 	var groups []ErrorGroup
 	for shape, counts := range g.shapes {
 		for text, jobs := range counts.jobs {
 			groups = append(groups, ErrorGroup{
-				Text: strings.ReplaceAll(text, wildcard, "*"), Search: shape.search(text), Jobs: jobs, Shortened: shape.shortened,
+				Text: strings.ReplaceAll(text, wildcard, "*"), Search: shape.search(text), Jobs: jobs, Shortened: shape.shortened, kind: shape.kind,
 			})
 		}
 	}
-	slices.SortFunc(groups, func(a, b ErrorGroup) int { return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), cmp.Compare(a.Search, b.Search)) })
-	return groups[:min(n, len(groups))]
+	byJobs := func(a, b ErrorGroup) int { return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), cmp.Compare(a.Search, b.Search)) }
+	slices.SortFunc(groups, byJobs)
+	var first, further []ErrorGroup
+	listed := map[string]bool{}
+	for _, group := range groups {
+		if listed[group.kind] {
+			further = append(further, group)
+		} else {
+			first = append(first, group)
+		}
+		listed[group.kind] = true
+	}
+	chosen := slices.Concat(first, further)[:min(n, len(groups))]
+	slices.SortFunc(chosen, byJobs)
+	return chosen
 }
 
 // search returns an anchored expression, because users delete what it finds: "exit status 1" must not find status 12.
@@ -146,7 +167,7 @@ func (s errorShape) search(text string) string {
 	}
 	expression := strings.NewReplacer("/", `\/`, "\n", `\n`, "\r", `\r`, wildcard, "[^ ]*").Replace(regexp.QuoteMeta(text))
 	if !s.continues {
-		expression += "$"
+		expression += `($|[\r\n])`
 	}
 	return "error:/^" + expression + "/"
 }

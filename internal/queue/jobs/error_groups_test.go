@@ -51,6 +51,18 @@ func TestOutageDoesNotHideASecondFault(t *testing.T) {
 	}
 }
 
+func TestManyWordingsDoNotFillTheList(t *testing.T) {
+	var groups ErrorGroups
+	for words := range 30 {
+		groups.Add("OperationalError: no connection\n"+strings.Repeat("parameter ", words), 10)
+		groups.Add("SMTPError: cannot send"+strings.Repeat(" subject", words), 10)
+	}
+	groups.Add("KeyError: 'currency'", 1)
+	if got := groups.Largest(5); got[0].Jobs != 300 || got[4].Text != "KeyError: 'currency'" {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func FuzzErrorGroupFindsItsError(f *testing.F) {
 	for _, seed := range []string{"a/ b", `C:\dir\`, "x = y", "line\r\n\tnext ", strings.Repeat("é.", 400), strings.Repeat("/ ", 400)} {
 		f.Add(seed)

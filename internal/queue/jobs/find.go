@@ -75,11 +75,23 @@ func (s *Selection) matches(ctx context.Context, j *Job) (selected, unsure bool)
 	if j.Letter != nil {
 		failure = j.Letter.reason
 	}
-	hasReason := s.Reason == "" || strings.Contains(strings.ToLower(failure), strings.ToLower(s.Reason))
-	if hasReason && (s.Filter == nil || s.Filter.Match(ctx, j.Record, cmp.Or(j.Failure, j.WaitsFor))) {
+	hasReason := s.Reason == "" || strings.Contains(strings.ToLower(failure+"\n"+j.detail), strings.ToLower(s.Reason))
+	if hasReason && s.passesFilter(ctx, j) {
 		return s.Match == nil || s.Match(j), false
 	}
-	return false, queuewire.IsShortened(failure) && (s.Filter == nil || s.Filter.couldMatch(ctx, j.Record, failure))
+	shortened := queuewire.IsShortened(failure) || queuewire.IsShortened(j.detail)
+	return false, shortened && (s.Filter == nil || s.Filter.couldMatch(ctx, j.Record, failure))
+}
+
+func (s *Selection) passesFilter(ctx context.Context, j *Job) bool {
+	if s.Filter == nil || s.Filter.Match(ctx, j.Record, cmp.Or(j.Failure, j.WaitsFor)) {
+		return true
+	}
+	if !s.Filter.readsErrors() {
+		return false
+	}
+	detail := j.errorDetail()
+	return detail != "" && s.Filter.Match(ctx, j.Record, detail)
 }
 
 // ShortenedNote explains Page.Shortened.

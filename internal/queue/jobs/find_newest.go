@@ -25,6 +25,7 @@ func findNewest(ctx context.Context, n Node, q *Query) (*Page, error) {
 				return false
 			}
 			job.Failure = run.Failure
+			job.detail = run.Detail
 		}
 		selected, unsure := q.matches(ctx, &job)
 		shortened = shortened || unsure

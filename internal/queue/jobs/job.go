@@ -33,6 +33,8 @@ type Job struct {
 	// letters holds the job's dead letters, at most one per topic.
 	letters []*Letter
 
+	// detail is queuewire.Run.Detail.
+	detail string
 	// alsoIn is an additional topic to search for the dead letter, although it is not one of the queue's targets.
 	alsoIn string
 	// fromLetter is true if Record was reconstructed from the dead letter.
@@ -54,6 +56,7 @@ func jobIn(q Queue, r *kgo.Record, run *queuewire.Run) Job {
 	} else {
 		j.WaitsFor = run.Reason
 		j.Failure = run.Failure
+		j.detail = run.Detail
 	}
 	return j
 }
@@ -95,6 +98,17 @@ func (j *Job) Published() int64 {
 
 // Reason returns what a job of a page waits for, or else its last error.
 func (j *Job) Reason() string { return cmp.Or(j.WaitsFor, j.Failure) }
+
+// errorDetail returns the last error as the job's history has it, or "". It can have a type that Failure lacks.
+func (j *Job) errorDetail() string {
+	if j.Letter == nil {
+		return j.detail
+	}
+	if h := j.Letter.History(); h != nil {
+		return h.Attempts[len(h.Attempts)-1].Error.String()
+	}
+	return ""
+}
 
 // TaskOf returns the name of the task that a record calls, or "".
 func TaskOf(r *kgo.Record) (name string) {

@@ -133,12 +133,14 @@ type Run struct {
 	Worker      string    // who that member is, if that is known; it is not encoded
 	Retrying    bool      // a Delayed run waits for a retry
 	Failure     string    // its last error, if the Listing includes errors
+	Detail      string    // another wording of that error, which searches also read
 }
 
 // Tags of a Run.
 const (
 	tagRetrying = 0 // empty
 	tagFailure  = 1 // the text
+	tagDetail   = 2 // the text
 )
 
 // Listing chooses the runs of a View. Errors can quote a job's contents, so they are only for users who may read the
@@ -226,15 +228,20 @@ func Encode(v View) []byte {
 }
 
 func (r *Run) appendTags(b []byte) []byte {
-	b = append(b, byteOf(r.Retrying)+byteOf(r.Failure != ""))
+	b = append(b, byteOf(r.Retrying)+byteOf(r.Failure != "")+byteOf(r.Detail != ""))
 	if r.Retrying {
 		b = append(b, tagRetrying, 0)
 	}
-	if r.Failure != "" {
-		b = binary.AppendUvarint(append(b, tagFailure), uint64(len(r.Failure)))
-		b = append(b, r.Failure...)
+	b = appendTaggedText(b, tagFailure, r.Failure)
+	return appendTaggedText(b, tagDetail, r.Detail)
+}
+
+func appendTaggedText(b []byte, tag byte, text string) []byte {
+	if text == "" {
+		return b
 	}
-	return b
+	b = binary.AppendUvarint(append(b, tag), uint64(len(text)))
+	return append(b, text...)
 }
 
 // Decode reads what Encode returns.
@@ -360,6 +367,8 @@ func (r *reader) run() Run {
 			run.Retrying = true
 		case tagFailure:
 			run.Failure = string(value)
+		case tagDetail:
+			run.Detail = string(value)
 		}
 	}
 	return run

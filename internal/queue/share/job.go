@@ -33,7 +33,7 @@ func (p *Partition) Job(now time.Time, offset int64) Job {
 	}
 	j := Job{Info: p.infoOf(r), OwnDelay: p.cfg.Later && r.fresh()}
 	j.First, j.Last = offset, offset
-	j.Failure = r.latestError()
+	j.Failure, j.Detail = r.latestError()
 	j.Suspect = r.status == Available && p.isSuspect(r, &Worker{Isolates: true})
 	j.AwaitsIsolation = p.awaitsIsolation(r)
 	_, j.Unseen = p.Unseen(offset, offset)

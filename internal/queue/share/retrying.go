@@ -1,7 +1,7 @@
 package share
 
 import (
-	"cmp"
+	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -36,15 +36,26 @@ func (r *run) mayHaveFailed() bool {
 	return r.deliveries > 0 || r.cause.IsSnoozed()
 }
 
-// latestError returns the longest text that the partition has of a run's last error. During an outage the reason is
-// shortened sooner than the history, and only the history describes a lost worker.
-func (r *run) latestError() string {
-	if r.history == "" || r.reason != "" && !queuewire.IsShortened(r.reason) {
-		return r.reason
-	}
+// latestError returns a run's last error as its worker has worded it. detail is the same error from the history, if that
+// adds something, such as its type or the body of a push response. It is queuewire.Ellipsis if the history was abridged.
+func (r *run) latestError() (text, detail string) {
 	h, _ := r.history.Unpack() // this package has packed it
-	if n := len(h.Attempts); n > 0 && h.Attempts[n-1].Counted && !h.Attempts[n-1].Redriven {
-		return cmp.Or(h.Attempts[n-1].Error.String(), r.reason)
+	if len(h.Attempts) == 0 || h.Attempts[len(h.Attempts)-1].Redriven {
+		return r.reason, ""
 	}
-	return r.reason
+	last := &h.Attempts[len(h.Attempts)-1]
+	text = r.reason
+	detail = last.Error.String()
+	// During an outage the reason is shortened sooner than the history, and only the history describes a lost worker.
+	beginning, shortened := strings.CutSuffix(text, queuewire.Ellipsis)
+	if at := strings.Index(detail, beginning); at >= 0 && (shortened || text == "" && last.Counted) {
+		text = detail[at:]
+	}
+	switch {
+	case detail == "" && last.Trimmed:
+		detail = queuewire.Ellipsis
+	case detail == text:
+		detail = ""
+	}
+	return text, detail
 }

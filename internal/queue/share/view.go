@@ -17,6 +17,7 @@ type Info struct {
 	Cause         Cause
 	Reason        string
 	Failure       string // the last error, which may be longer than Reason; only Job and List set it
+	Detail        string // see latestError
 	Retrying      bool   // they are delayed, and wait for a retry
 	Stop          Stop   // of acquired records
 	CutOff        bool   // they are acquired, but their push request was cut off (cut_off.go)
@@ -104,7 +105,7 @@ func (p *Partition) List(now time.Time, from int64, most int, listing queuewire.
 			i := p.infoOf(r)
 			i.First = max(i.First, from)
 			if listing != queuewire.WithoutErrors {
-				i.Failure = r.latestError()
+				i.Failure, i.Detail = r.latestError()
 			}
 			all = append(all, i)
 		}

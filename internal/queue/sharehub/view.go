@@ -135,7 +135,7 @@ func (p *Partition) unread() int64 {
 }
 
 func runOf(i share.Info) queuewire.Run {
-	r := queuewire.Run{First: i.First, Last: i.Last, Deliveries: i.Deliveries, Until: i.Until, Member: i.Member, Retrying: i.Retrying, Failure: i.Failure}
+	r := queuewire.Run{First: i.First, Last: i.Last, Deliveries: i.Deliveries, Until: i.Until, Member: i.Member, Retrying: i.Retrying, Failure: i.Failure, Detail: i.Detail}
 	switch {
 	case i.Status == share.Acquired:
 		r.State = queuewire.Locked

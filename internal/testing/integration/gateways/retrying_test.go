@@ -41,7 +41,7 @@ func (s *apiRig) wantJobs(request string, want number) answer {
 func TestRetryNowChangesOnlyRetryingJobs(t *testing.T) {
 	withAPI(t, 3, `{"partitions":1,"backoff":"1h"}`, func(s *apiRig) {
 		fail := func(value, reason string) {
-			s.settle(1, "nack", s.takeFrom("q", value)[0], `,"reason":"`+reason+`"`, http.StatusOK)
+			s.settle(1, "nack", s.takeFrom("q", value)[0], `,"reason":"`+reason+`","error":{"type":"TypeError","message":"`+reason+`"}`, http.StatusOK)
 		}
 		s.publish(1, "delay=2h", "scheduled")
 		s.publish(1, "", "snoozed")
@@ -55,11 +55,11 @@ func TestRetryNowChangesOnlyRetryingJobs(t *testing.T) {
 		s.wantDelayed(5, 3)
 		for query, want := range map[string]number{
 			"state=retrying": 3, "state=delayed": 5, "q=error:timeout": 3, "q=error:busy": 1, "q=error:busy&state=retrying": 0,
-			"q=task:mail_bob": 1, "q=task:mail": 0,
+			"q=task:mail_bob": 1, "q=task:mail": 0, "q=error:TypeError&state=retrying": 3,
 		} {
 			s.wantJobs("GET /v1/queues/q/jobs?"+query, want)
 		}
-		for query, want := range map[string]number{"": 3, "&key=bob": 1, "&reason=FOR+CY": 1, "&q=value:ada": 1, "&key=bob&q=ada": 0} {
+		for query, want := range map[string]number{"": 3, "&key=bob": 1, "&reason=typeerror": 3, "&reason=FOR+CY": 1, "&q=value:ada": 1, "&key=bob&q=ada": 0} {
 			s.wantJobs("POST /v1/queues/q/retry-now?dry_run=true"+query, want)
 		}
 		s.want(3, "POST /v1/queues/q/retry-now?after=17", "", http.StatusBadRequest)

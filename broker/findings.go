@@ -31,7 +31,7 @@ func (s *Server) addFindingSources() {
 	registry.Add(finding.Source{Name: finding.Schedule, Shared: true, Check: s.queues.Schedules.Findings})
 	registry.Add(finding.Source{Name: finding.DeadLetters, Shared: true, Check: s.queues.Hub.Findings})
 	registry.Add(finding.Source{Name: finding.DeadJobs, Shared: true, Check: s.queues.Hub.DeadJobFindings})
-	registry.Add(finding.Source{Name: finding.Failing, Shared: true, Check: s.queues.Hub.FailingFindings})
+	registry.Add(finding.Source{Name: finding.Failing, Shared: true, Check: s.queues.Adviser.FailingFindings})
 	registry.Add(finding.Source{Name: finding.Stall, Shared: true, Check: s.queues.Adviser.Findings})
 	registry.Add(finding.Source{Name: finding.Stuck, Shared: true, Check: s.queues.Adviser.StuckFindings})
 }

@@ -24,10 +24,12 @@ func newQueueList(a *app) *cobra.Command {
 the age of the oldest unfinished job. "fanfold queue describe --help" explains
 these states. RETRYING is the part of DELAYED that waits for a retry.
 
-DEAD is the number of the queue's dead letters. If the status is not "ok",
+DEAD is the number of the queue's dead letters, or an upper bound such as "<=7"
+if they share their queue with other jobs. If the status is not "ok",
 "queue describe" gives the details. These statuses need attention:
 
-  failing     most jobs fail, and wait for a retry
+  failing     at least a tenth of the jobs fail
+  retrying    5 or more jobs are waiting for a retry
   jobs dying  a job has died in the last 10 minutes
   dead jobs   the queue has older dead letters
   stuck       no job has finished for an unusually long time
@@ -74,7 +76,11 @@ func (a *app) writeQueues(queues []admin.QueueState) error {
 	t := a.newTable(columns...)
 	for i := range queues {
 		s := &queues[i]
-		row := []any{s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), orDash(s.Retrying), orDash(s.Dead), s.Status(), amqpName(s.Topic)}
+		dead := orDash(s.Dead)
+		if s.DeadShared && *s.Dead > 0 {
+			dead = "<=" + dead
+		}
+		row := []any{s.Topic, s.Group, orDash(s.Ready), orDash(s.Locked), orDash(s.Delayed), orDash(s.Blocked), ageSince(s.Oldest), orDash(s.Retrying), dead, s.Status(), amqpName(s.Topic)}
 		t.Row(row[:len(columns)]...)
 	}
 	return t.Write(a.stdout)

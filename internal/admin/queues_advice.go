@@ -63,7 +63,10 @@ func Remedy(s *QueueState, f jobs.Finding) string {
 		return "create it with: fanfold queue create " + q
 	case jobs.DeadJobs:
 		return fmt.Sprintf("see why with: fanfold queue peek %s --state dead; have them worked on again with: fanfold queue redrive %[1]s", q)
-	case jobs.Failing:
+	case jobs.Failing, jobs.Retrying:
+		if s.Retrying == nil || *s.Retrying == 0 {
+			return f.Told
+		}
 		return fmt.Sprintf("see why with: fanfold queue peek %s --state retrying", q)
 	case jobs.NoDeadTopic:
 		return fmt.Sprintf("give it one with: fanfold queue create %s --dead-letters dlq.%s", q, s.Topic)

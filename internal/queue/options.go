@@ -237,7 +237,8 @@ func rulesOf(c *configs.ShareGroupConfig, expiryHeld bool) share.Config {
 		Priorities: c.Priorities, Fair: c.Fair,
 		MaxRunning:  units.Millis(c.MaxRunningMillis),
 		LimitAtTake: c.LimitAtTake, Paced: c.Paced, StrictDelays: c.RejectInvalidDelays,
-		Forwards: c.DeadLettersTo == setting.ToQueue || c.DeadLettersTo == setting.ToRouter,
+		Forwards: c.DeadLettersTo == setting.ToQueue,
+		Routes:   c.DeadLettersTo == setting.ToRouter,
 		Expiry: share.Expiry{
 			TTL: units.Millis(c.TTLMillis), Headers: c.TTLHeaders, Drop: c.DropExpired, FromPublished: c.TTLFromPublished,
 			Held: expiryHeld,

@@ -281,7 +281,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Most jobs of queue {{ $labels.topic }} fail and wait for a retry"
+          summary: "Many jobs of queue {{ $labels.topic }} are failing"
           description: "For the details, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
 
       # The warning lasts for 10 minutes after the last job has died.
@@ -290,7 +290,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Jobs of queue {{ $labels.topic }} have died"
-          description: "For their errors, run: fanfold queue peek {{ $labels.topic }} --group {{ $labels.group }} --state dead"
+          description: "For the details, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
 
       - alert: FanfoldTooManyConsumers
         expr: max by (job, namespace, group) (fanfold_group_state{job="fanfold", state="idle"}) > 0

@@ -220,8 +220,9 @@ type listed struct {
 	Warning  string `json:"warning,omitempty"`
 	NoTopic  bool   `json:"without_topic,omitempty"`
 
-	Stall *queuewire.Stall      `json:"stall,omitempty"`
-	Stuck *queuewire.Standstill `json:"stuck,omitempty"`
+	Stall   *queuewire.Stall   `json:"stall,omitempty"`
+	Stuck   *queuewire.Trouble `json:"stuck,omitempty"`
+	Failing *queuewire.Trouble `json:"failing,omitempty"`
 }
 
 // list names the end of a page by its last queue: topic/group in base64url.
@@ -242,7 +243,7 @@ func (r *request) list() error {
 	}{Queues: make([]listed, len(queues))}
 	for i := range queues {
 		q := &queues[i]
-		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Retrying, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall, q.Stuck}
+		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Retrying, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall, q.Stuck, q.Failing}
 		for _, p := range q.Partitions {
 			if p.Note != "" {
 				page.Queues[i].Warning = p.NotCounted()

@@ -48,10 +48,10 @@ func (e *endpoint) status() queuewire.PushStatus {
 }
 
 // hangsAfter returns how long all slots must be silent before that is a problem. longest is the endpoint's slowest
-// response, or 0. Until the first response, only a raised timeout shows that the jobs are slow.
+// response, or 0. A timeout other than the default says how long a healthy request may take.
 func hangsAfter(longest, timeout time.Duration) time.Duration {
-	if longest == 0 && timeout > queueapi.DefaultPushTimeout {
-		return timeout
+	if timeout != queueapi.DefaultPushTimeout {
+		return max(time.Minute, timeout)
 	}
 	return max(time.Minute, 3*longest)
 }

@@ -31,7 +31,9 @@ type Advice struct {
 	// Stalls lists the group's stalled queues, whatever its State.
 	Stalls []queuewire.Stall `json:"stalls,omitempty"`
 	// Stuck lists the group's queues that have stopped without being stalled, whatever its State.
-	Stuck []queuewire.Standstill `json:"stuck,omitempty"`
+	Stuck []queuewire.Trouble `json:"stuck,omitempty"`
+	// Failing lists the queues in which too many jobs fail.
+	Failing []queuewire.Trouble `json:"failing,omitempty"`
 
 	Arriving  float64 `json:"arriving_per_second"`
 	Processed float64 `json:"processed_per_second"`
@@ -96,7 +98,6 @@ type Sample struct {
 	Locked   int64 // records that consumers hold
 	Delayed  int64 // records that wait for their delay or backoff
 	Retrying int64 // the part of Delayed that waits for a retry
-	Recent   queuewire.Recent
 	Blocked  int64 // records behind another with their key, or behind an open transaction
 	Limited  int64 // records that wait for a limit of rate or concurrency
 	Renewed  int64 // the part of Locked whose locks were renewed

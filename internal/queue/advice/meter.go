@@ -56,8 +56,7 @@ type LeaderReading struct {
 	Oldest                 time.Time
 	Busy                   []uint64 // the members that have records, as hashes of their ids
 
-	Retrying int64            `json:",omitzero"` // the part of Delayed that waits for a retry
-	Recent   queuewire.Recent `json:",omitzero"`
+	Retrying int64 `json:",omitzero"` // the part of Delayed that waits for a retry
 
 	// Workers without a connection are no members of the group. Leases is how many of their takes hold
 	// jobs, and Leasing says that one has asked for jobs lately.
@@ -72,6 +71,11 @@ type LeaderReading struct {
 	Timed   bool
 	Served  share.Served  `json:",omitzero"` // since the node started
 	Serving share.Serving `json:",omitzero"`
+}
+
+// restartedSince reports whether the node's totals have fallen.
+func (l *LeaderReading) restartedSince(last *LeaderReading) bool {
+	return l.Done < last.Done || l.Failed < last.Failed || l.Work.Seconds < last.Work.Seconds
 }
 
 // Meter turns the totals of consecutive readings into samples. The zero value is ready to use. It
@@ -216,7 +220,6 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		s.Locked += l.Locked
 		s.Delayed += l.Delayed
 		s.Retrying += l.Retrying
-		s.Recent.Include(l.Recent)
 		s.Blocked += l.Blocked
 		s.Renewed += l.Renewed
 		unread += min(l.Unread, l.Ready-l.Limited)
@@ -238,7 +241,7 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 			s.Work.Seconds += l.Work.Seconds
 			s.Served.Add(l.Served)
 		}
-		if !known || l.Done < last.Done || l.Failed < last.Failed || l.Work.Seconds < last.Work.Seconds {
+		if !known || l.restartedSince(&last) {
 			continue
 		}
 		s.Done += l.Done - last.Done

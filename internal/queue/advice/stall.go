@@ -35,11 +35,13 @@ const (
 const unknownCauseRemedy = "more workers will not help. Check the brokers' logs and run: fanfold cluster status. " +
 	"If they show no problem, report this as a bug, with the queue's settings"
 
-// QueueReading has the facts for stall detection about one queue of a share group.
+// QueueReading has the facts about one queue of a share group.
 type QueueReading struct {
 	Topic string
 	Flows []share.Flow              // of its partitions, since the previous reading
 	Waits map[int32]queuewire.Waits // by node
+	// Leaders has the counts and totals of this queue alone.
+	Leaders []LeaderReading
 	// Locked is how many of its jobs workers hold.
 	Locked int64
 	// JobTime is how long its settings expect a job to run: the visibility timeout, or a longer maximum running time.

@@ -73,13 +73,15 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return OK, fmt.Sprintf("it keeps %s for people to look at", units.Plural(s.Ready, "dead letter"))
 	case s.Consumers == 0 && s.Ready+s.Locked > 0:
 		return Nobody, waits(s.Ready+s.Locked) + ", and there are no consumers"
+	case still >= stuckFor && len(a.Failing) > 0 && len(a.Stuck) == 0: // users' alerts rely on this state
+		return Stuck, describeFailing(&a.Failing[0])
 	case still >= stuckFor:
 		return Stuck, t.standing(s, still)
 	case s.StuckPartition != "":
 		return Poison, s.StuckPartition
-	case s.Missing == "" && s.Recent.MostlyFails(s.Retrying):
-		return Poison, "most attempts fail, and " + waits(s.Retrying) + " for a retry"
-	case minutes.failed >= manyFailures && minutes.failed >= failureShare*minutes.ended && t.history.failing(failureMinutes) > failureMinutes/2:
+	case len(a.Failing) > 0:
+		return Poison, describeFailing(&a.Failing[0])
+	case tooMany(minutes.failed, minutes.ended) && t.history.failing(failureMinutes) > failureMinutes/2:
 		return Poison, fmt.Sprintf("%.0f of the last %.0f deliveries failed", minutes.failed, minutes.ended)
 	case s.At.Sub(t.began) < watchFor:
 		return Watching, "it has been watched for less than a minute"

@@ -51,7 +51,7 @@ type Tracker struct {
 	behind    time.Time // when all consumers were last busy and more records waited
 	timedOut  time.Time // when a lock last ran out
 	still     standstill
-	stuck     stuckQueues
+	health    health
 	now, next verdict
 }
 
@@ -110,8 +110,10 @@ func (t *Tracker) Add(s Sample) Advice {
 	t.limitWorkers(&a, &s)
 	t.noteHanging(&a, &s)
 	limitUnwanted(&a, &s)
+	t.checkQueues(&s)
+	a.Failing = t.health.failing
+	a.Stuck = t.health.stuck
 	t.judge(&a, &s)
-	a.Stuck = t.findStuck(&s)
 	a.Text = sentence(&a, t.next.state)
 	return a
 }

@@ -66,7 +66,7 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 			Ready:    stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest,
 			Blocked: stats.Blocked, Limited: stats.Limited, Unread: stats.Unread, Renewed: stats.Renewed, Leases: stats.Leases, Leasing: stats.Leasing,
 			Gateways: stats.Gateways, Timed: true, Served: stats.Served, Serving: stats.Serving,
-			Retrying: stats.Retrying, Recent: stats.Recent,
+			Retrying: stats.Retrying,
 		}}
 		r.TakesByWorker = countByWorker(stats.Takes)
 		for p := range stats.Partitions {
@@ -201,7 +201,6 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	sum.Locked += l.Locked
 	sum.Delayed += l.Delayed
 	sum.Retrying += l.Retrying
-	sum.Recent.Include(l.Recent)
 	sum.Blocked += l.Blocked
 	sum.Unread += l.Unread
 	sum.Limited += l.Limited

@@ -24,7 +24,7 @@ import (
 // stallsWait is how long Stops waits for other nodes. It is short, because `queue list` waits for it.
 const stallsWait = time.Second
 
-// queueReadings returns the facts for stall detection about the queues of a share group.
+// queueReadings returns the facts about the queues of a share group.
 func (r *adviceRound) queueReadings(u *group.Usage) (readings []advice.QueueReading) {
 	for _, t := range u.Begun {
 		if r.isPaused(u.ID, t.Name) {
@@ -35,6 +35,7 @@ func (r *adviceRound) queueReadings(u *group.Usage) (readings []advice.QueueRead
 		for _, n := range r.image.Nodes() {
 			if report := r.queues[queueOfNode{q, n.ID}]; report != nil {
 				reading.Flows = append(reading.Flows, report.Flows...)
+				reading.Leaders = append(reading.Leaders, report.LeaderReading)
 				reading.Locked += report.Locked
 			}
 		}
@@ -73,12 +74,12 @@ func (a *Adviser) logStalls(group string, before, now []queuewire.Stall) {
 	}
 }
 
-// stalled returns the advice for the groups of this node that have a stalled or stuck queue.
+// stalled returns the advice for the groups of this node that have a stalled, stuck or failing queue.
 func (a *Adviser) stalled() (stalled []advice.Advice) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, g := range a.mu.groups {
-		if len(g.now.Stalls)+len(g.now.Stuck) > 0 {
+		if len(g.now.Stalls)+len(g.now.Stuck)+len(g.now.Failing) > 0 {
 			stalled = append(stalled, g.now)
 		}
 	}
@@ -100,13 +101,14 @@ func (a *Adviser) Findings() (found []finding.Finding) {
 	return found
 }
 
-// Stop says how a queue has stopped. At most one of its fields is set.
+// Stop says how a queue has stopped. It is never both stalled and stuck.
 type Stop struct {
-	Stall *queuewire.Stall
-	Stuck *queuewire.Standstill
+	Stall   *queuewire.Stall
+	Stuck   *queuewire.Trouble
+	Failing *queuewire.Trouble
 }
 
-// Stops returns the stalled and stuck queues that the coordinators of some groups know of. That may include queues
+// Stops returns the stalled, stuck and failing queues that the coordinators of some groups know of. That may include queues
 // of other groups. It leaves out coordinators that do not respond.
 func (a *Adviser) Stops(ctx context.Context, groups []string) map[queuewire.Queue]Stop {
 	stops := map[queuewire.Queue]Stop{}
@@ -117,6 +119,12 @@ func (a *Adviser) Stops(ctx context.Context, groups []string) map[queuewire.Queu
 			}
 			for _, s := range all[i].Stuck {
 				stops[queuewire.Queue{Topic: s.Topic, Group: all[i].Group}] = Stop{Stuck: &s}
+			}
+			for _, f := range all[i].Failing {
+				q := queuewire.Queue{Topic: f.Topic, Group: all[i].Group}
+				stop := stops[q]
+				stop.Failing = &f
+				stops[q] = stop
 			}
 		}
 	}

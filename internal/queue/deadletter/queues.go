@@ -10,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -67,6 +68,7 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 	if source == nil {
 		return sharehub.Place{}, fmt.Errorf("the topic of group %q was deleted", k.Group)
 	}
+	delays := w.delayQueues(image)
 	routed := from
 	routed.Name, routed.Fingerprint = name, "router"
 	routed.Route = func(r *record.Record) (places []sharehub.Place, pass *sharehub.Pass, err error) {
@@ -77,6 +79,7 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 		for _, topic := range slices.Compact(slices.Sorted(slices.Values(routes.Topics))) {
 			if t := image.Topic(topic); t != nil && !t.Internal {
 				place := placeIn(t, k, from)
+				place.Delays = delays(topic)
 				if routes.ByKey && r.Key != nil {
 					place.Partition = int32(kgo.StickyKeyPartitioner(nil).ForTopic(topic).Partition(&kgo.Record{Key: r.Key}, len(t.Partitions)))
 				}
@@ -86,6 +89,19 @@ func (w *Writer) placeRouted(ctx context.Context, k share.Key, name string, from
 		return places, routes.Pass, nil
 	}
 	return routed, nil
+}
+
+// delayQueues returns a function that recognizes the waiting queue of RabbitMQ's retry pattern: a queue with a time to
+// live and a dead-letter exchange. The function caches its results, because it is called for each dead letter.
+func (w *Writer) delayQueues(image *cluster.Image) func(topic string) bool {
+	known := map[string]bool{}
+	return func(topic string) bool {
+		if _, ok := known[topic]; !ok {
+			c := w.group(share.Key{Group: topic, Topic: image.Topic(topic).ID})
+			known[topic] = c.TTLMillis > 0 && c.DeadLettersTo == setting.ToRouter
+		}
+		return known[topic]
+	}
 }
 
 // placeIn completes a place with the partition of t that gets the dead letters of a share partition.

@@ -53,6 +53,9 @@ const (
 	Transaction Kind = "open transaction"
 	KeyOrder    Kind = "order by key"
 
+	// Retrying means that several jobs wait for a retry. Unlike Failing, it needs no history, so it survives a restart.
+	Retrying Kind = "retrying"
+
 	DeadJobs Kind = "dead jobs"
 	// JobsDying means that a job has died recently, whether or not its dead letter still exists.
 	JobsDying Kind = "jobs dying"
@@ -117,10 +120,10 @@ func (f Finding) rank() int {
 // groupKinds has the states of the advice that are findings.
 var groupKinds = map[advice.State]Kind{advice.Stuck: Stuck, advice.Poison: Failing, advice.Growing: FallingBehind, advice.Old: OldRecords, advice.Nobody: NoConsumers}
 
-// GroupFinding returns what the advice says is wrong with a group. a may be nil. Being stalled or stuck
+// GroupFinding returns what the advice says is wrong with a group. a may be nil. Being stalled, stuck or failing
 // is a finding of each queue of a share group instead.
 func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
-	if a == nil || groupKinds[a.State] == "" || len(a.Stalls)+len(a.Stuck) > 0 || a.State == advice.Stuck && a.Type == "share" {
+	if a == nil || groupKinds[a.State] == "" || len(a.Stalls)+len(a.Stuck) > 0 || (a.State == advice.Stuck || a.State == advice.Poison) && a.Type == "share" {
 		return f, false
 	}
 	f = Finding{Kind: groupKinds[a.State], What: a.Reason, Grave: a.State == advice.Stuck || a.State == advice.Poison}
@@ -179,21 +182,20 @@ func (s *QueueState) stallFindings(now time.Time) (found []Finding) {
 	return found
 }
 
-// workFindings reports workers that finish no jobs, or fail most of them.
+// manyRetrying is the number of retrying jobs from which a queue is not listed as ok.
+const manyRetrying = 5
+
+// workFindings reports workers that finish no jobs, or fail many of them.
 func (s *QueueState) workFindings() (found []Finding) {
-	if s.IsFailing() {
-		what := fmt.Sprintf("most of its jobs fail, and %s are waiting for a retry", units.FormatCount(count(s.Retrying)))
-		found = append(found, Finding{Kind: Failing, What: what, Grave: true})
+	if s.Failing != nil {
+		found = append(found, Finding{Kind: Failing, What: "it is failing: " + s.Failing.Reason, Grave: true, Told: s.Failing.Remedy})
+	} else if n := count(s.Retrying); n >= manyRetrying {
+		found = append(found, Finding{Kind: Retrying, What: units.Plural(n, "job") + " are waiting for a retry"})
 	}
 	if s.Stuck != nil {
 		found = append(found, Finding{Kind: Stuck, What: "it is stuck: " + s.Stuck.Reason, Grave: true, Told: s.Stuck.Remedy})
 	}
 	return found
-}
-
-// IsFailing reports whether most of the queue's jobs fail and wait for a retry.
-func (s *QueueState) IsFailing() bool {
-	return !s.Paused && !s.Mirror && s.recent.MostlyFails(count(s.Retrying))
 }
 
 // jobsDying is for a queue without visible dead letters. They may have been routed elsewhere, consumed or dropped.
@@ -311,7 +313,7 @@ func (s *QueueState) examineDeadLetters() {
 	}
 	if count(s.Dead) > 0 {
 		s.add(DeadJobs, "there are dead letters")
-	} else if s.recent.Died {
+	} else if s.died {
 		s.Findings = append(s.Findings, jobsDying)
 	}
 	if s.deadUnread > 0 {
@@ -358,7 +360,7 @@ func (s *QueueState) Status() string {
 	} else if s.waitsForWorkers() {
 		parts = append(parts, "no workers")
 	}
-	if s.recent.Died {
+	if s.died {
 		parts = append(parts, string(JobsDying))
 	} else if count(s.Dead) > 0 {
 		parts = append(parts, string(DeadJobs))

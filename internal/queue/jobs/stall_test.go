@@ -45,18 +45,20 @@ func TestFailingAndStuckQueuesInLists(t *testing.T) {
 	running := queuewire.View{Counts: queuewire.Counts{Locked: 1}}
 	for _, c := range []struct {
 		view    queuewire.View
-		stuck   *queuewire.Standstill
+		stuck   *queuewire.Trouble
+		failing *queuewire.Trouble
 		advised advice.State
 		want    string
 	}{
-		{queuewire.View{Counts: retrying, Recent: queuewire.Recent{Failed: 9}}, nil, advice.Poison, "failing"},
-		{queuewire.View{Counts: retrying, Recent: queuewire.Recent{Failed: 9, Succeeded: 91}}, nil, advice.OK, ""},
-		{queuewire.View{Recent: queuewire.Recent{Died: true}}, nil, advice.OK, "jobs dying"},
-		{running, &queuewire.Standstill{}, advice.Stuck, "stuck"},
-		{running, nil, advice.Stuck, ""}, // its jobs may just be long
+		{queuewire.View{Counts: retrying}, nil, &queuewire.Trouble{}, advice.Poison, "failing"},
+		{queuewire.View{Counts: retrying}, nil, nil, advice.OK, "retrying"},
+		{queuewire.View{Died: true}, nil, nil, advice.OK, "jobs dying"},
+		{running, &queuewire.Trouble{}, nil, advice.Stuck, "stuck"},
+		{running, nil, nil, advice.Stuck, ""},  // its jobs may just be long
+		{running, nil, nil, advice.Poison, ""}, // another queue of its group fails
 	} {
 		s, err := StateOf(&queuewire.Described{
-			Queue: Queue{Topic: "q", Group: "q"}, Stuck: c.stuck, Partitions: []queuewire.Partition{{View: queuewire.Encode(c.view)}},
+			Queue: Queue{Topic: "q", Group: "q"}, Stuck: c.stuck, Failing: c.failing, Partitions: []queuewire.Partition{{View: queuewire.Encode(c.view)}},
 		})
 		if err != nil {
 			t.Fatal(err)

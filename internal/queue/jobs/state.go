@@ -66,7 +66,9 @@ type QueueState struct {
 	// Stall is set while the queue has ready jobs and idle workers, but delivers far fewer jobs than its limits allow.
 	Stall *queuewire.Stall `json:"stall,omitempty"`
 	// Stuck is set while the queue has jobs and workers, but has finished no job for an unusually long time.
-	Stuck *queuewire.Standstill `json:"stuck,omitempty"`
+	Stuck *queuewire.Trouble `json:"stuck,omitempty"`
+	// Failing is set while too many of the queue's jobs fail.
+	Failing *queuewire.Trouble `json:"failing,omitempty"`
 
 	// Findings lists what is holding up the queue's jobs.
 	Findings []Finding `json:"-"`
@@ -76,11 +78,13 @@ type QueueState struct {
 	ConfigsDenied error `json:"-"`
 	// Registered is true if the brokers reported the queue's workers.
 	Registered bool `json:"-"`
+	// DeadShared says that Dead may count the dead letters of other queues too. Only lists set it.
+	DeadShared bool `json:"-"`
 	// OfDead is true if this queue holds the dead letters of another queue.
 	OfDead bool `json:"-"`
 
-	// recent summarizes the last attempts in all partitions.
-	recent queuewire.Recent
+	// died is true if a job has died within queuewire.DyingFor.
+	died bool
 	// memoryWaits counts the idle workers that wait for their node's memory budget.
 	memoryWaits int
 	// deadMissing is true if the dead-letter topic does not exist.
@@ -146,7 +150,7 @@ func StateOf(d *queuewire.Described) (*QueueState, error) {
 			return nil, fmt.Errorf("look at %s: %w", d.Queue, err)
 		case v != nil:
 			s.Partitions[i].setView(v)
-			s.recent.Include(v.Recent)
+			s.died = s.died || v.Died
 		case told.Failure != nil:
 			s.Partitions[i].Note = ProtocolText(told.Failure, told.Failure.Text)
 		}
@@ -157,6 +161,9 @@ func StateOf(d *queuewire.Described) (*QueueState, error) {
 	}
 	if !s.Paused && (s.Ready == nil || *s.Ready+count(s.Locked) > 0) {
 		s.Stuck = d.Stuck
+	}
+	if !s.Paused {
+		s.Failing = d.Failing
 	}
 	return s, nil
 }

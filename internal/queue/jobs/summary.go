@@ -15,8 +15,6 @@ import (
 // QueueSummary is a queue with its dead letters and its advice.
 type QueueSummary struct {
 	*QueueState
-	// DeadShared says that Dead may count the dead letters of other queues too.
-	DeadShared bool
 	// Scaling is nil if the group has no workers, no jobs that move and no problem.
 	Scaling *advice.Advice
 	// Troubles holds the findings worth showing in a list, the most severe first.
@@ -111,14 +109,14 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 	if s.NoTopic {
 		s.Troubles = append(s.Troubles, withoutTopic)
 	}
-	if f, ok := GroupFinding(s.Scaling); ok && f.Kind != NoConsumers && !s.IsFailing() {
+	if f, ok := GroupFinding(s.Scaling); ok && f.Kind != NoConsumers {
 		s.Troubles = append(s.Troubles, f)
 	}
 	if n := count(s.Dead); n > 0 && s.DeadShared {
 		add(DeadJobs, true, "%s has %s of this queue or others", s.DeadTopic, units.Plural(n, "dead letter"))
 	} else if n > 0 {
 		add(DeadJobs, true, "it has %s", units.Plural(n, "dead job"))
-	} else if s.recent.Died {
+	} else if s.died {
 		s.Troubles = append(s.Troubles, jobsDying)
 	}
 	switch {

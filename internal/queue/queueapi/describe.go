@@ -175,7 +175,7 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 	return all
 }
 
-// describeStalls adds the stalls and standstills to the descriptions of entries.
+// describeStalls adds the coordinators' verdicts to the descriptions of entries.
 func (s *Service) describeStalls(ctx context.Context, entries []Entry, all []queuewire.Described) {
 	groups := make([]string, len(entries))
 	for i, e := range entries {
@@ -185,6 +185,7 @@ func (s *Service) describeStalls(ctx context.Context, entries []Entry, all []que
 	for i, e := range entries {
 		all[i].Stall = stops[e.Key()].Stall
 		all[i].Stuck = stops[e.Key()].Stuck
+		all[i].Failing = stops[e.Key()].Failing
 	}
 }
 

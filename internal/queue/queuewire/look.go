@@ -85,8 +85,9 @@ type Described struct {
 
 	Push *PushStatus `json:"push,omitempty"` // with Workers, if the brokers post its jobs
 
-	Stall *Stall      `json:"stall,omitempty"` // with Counts and Partial, if the queue is stalled
-	Stuck *Standstill `json:"stuck,omitempty"` // likewise, if the queue is stuck
+	Stall   *Stall   `json:"stall,omitempty"`   // with Counts and Partial, if the queue is stalled
+	Stuck   *Trouble `json:"stuck,omitempty"`   // likewise, if the queue is stuck
+	Failing *Trouble `json:"failing,omitempty"` // likewise, if the queue is failing
 }
 
 // Partition is how a queue is in a partition.

@@ -22,9 +22,11 @@ func (s *Stall) String() string {
 	return s.Reason + ", because " + s.Cause
 }
 
-// Standstill describes a queue that is stuck: it has jobs and workers, but no job has finished for an unusually long
-// time. Unlike a Stall, it needs no idle worker. Users get it as JSON.
-type Standstill struct {
+// DyingFor is how long a queue is reported after one of its jobs has died.
+const DyingFor = 10 * time.Minute
+
+// Trouble describes a queue that is stuck or failing. Users get it as JSON.
+type Trouble struct {
 	Topic  string    `json:"topic"`
 	Since  time.Time `json:"since"`
 	Reason string    `json:"reason"`

@@ -34,7 +34,8 @@ type View struct {
 	// queue is full, the last record whose delay or key was not honoured, or a note that a lock has expired recently.
 	Warning string
 	Removed Removed
-	Recent  Recent
+	// Died is true if a job has died within DyingFor.
+	Died bool
 	// WaitingBytes is the size of the values that count for the queue's limit of bytes. It is 0 without such a limit.
 	WaitingBytes int64
 	// RetryingUnknown is true if records are delayed, but the leader's release does not report which of them wait for a retry.
@@ -221,9 +222,7 @@ func Encode(v View) []byte {
 	for _, n := range []int64{v.Removed.Expired, v.Removed.Overflowed, v.Removed.Dropped, v.Limited, v.Offsets, v.SparedBytes, v.Snoozed, v.WaitingBytes, v.CutOff, v.Retrying} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
-	b = binary.BigEndian.AppendUint64(b, uint64(v.Recent.Succeeded))
-	b = binary.BigEndian.AppendUint64(b, uint64(v.Recent.Failed))
-	b = append(b, byteOf(v.Recent.Died))
+	b = append(b, byteOf(v.Died))
 	return binary.BigEndian.AppendUint64(b, uint64(v.Removed.Replaced))
 }
 
@@ -306,7 +305,7 @@ func ViewOf(partition *kmsg.Tags) (v View, ok bool, err error) {
 			v.Retrying = max(retrying, 0)
 			v.RetryingUnknown = retrying < 0 && v.Delayed > 0
 			if len(r.Rest) > 0 {
-				v.Recent = Recent{Succeeded: r.int64(), Failed: r.int64(), Died: r.Uint8() != 0}
+				v.Died = r.Uint8() != 0
 			}
 			if len(r.Rest) > 0 {
 				v.Removed.Replaced = r.int64()

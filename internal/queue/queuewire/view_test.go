@@ -14,7 +14,7 @@ func testView() View {
 		{First: 1 << 40, Last: 1<<40 + 5, State: Locked, Deliveries: 2, Until: at, Member: "m-1"},
 		{First: 1<<40 + 6, Last: 1<<40 + 6, State: Dead, Deliveries: 5, Reason: "no such customer"},
 		{First: 1<<40 + 7, Last: 1<<40 + 7, State: Delayed, Until: at.Add(time.Hour), Retrying: true, Failure: "timeout"},
-	}, "the job at offset 7 is not delivered as its producer asked", Removed{5, 6, 7, 8}, Recent{70, 30, true}, 9, false}
+	}, "the job at offset 7 is not delivered as its producer asked", Removed{5, 6, 7, 8}, true, 9, false}
 }
 
 func TestViewComesBack(t *testing.T) {

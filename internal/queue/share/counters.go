@@ -19,7 +19,7 @@ type Counters struct {
 	Dropped    int64 // records that a rule of the queue has removed without a dead letter
 	Deleted    int64 // unfinished records that retention or DeleteRecords has removed from the log
 	Duplicates int64 // records that were not delivered because another one has their id
-	Died       int64 // records that became dead letters, or used up their attempts; but see Config.Forwards
+	Died       int64 // records that were given up, with or without a dead letter; but see Config.Forwards and Config.Routes
 	// Work is a histogram of the processing times of acknowledged deliveries. Entry i counts times
 	// up to and including WorkBounds[i]. The last entry counts longer times.
 	Work        [len(WorkBounds) + 1]int64

@@ -33,16 +33,16 @@ const (
 // giveUp stops delivering the records from first to last. They become dead letters, or are finished
 // at once if the group has no dead-letter topic.
 func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
+	forwarded := p.cfg.DeadLetters && (p.cfg.Routes || p.cfg.Forwards && !cause.IsFailure())
+	if !forwarded {
+		p.CountDied(last - first + 1)
+	}
 	if !p.cfg.DeadLetters {
 		if cause == DeliveryLimitReached { // a rejection has a counter of its own
 			p.counters.Dropped += last - first + 1
-			p.counters.Died += last - first + 1
 		}
 		p.change(first, last, (*run).finish)
 		return
-	}
-	if forwarded := p.cfg.Forwards && (cause == Expired || cause == Overflowed); !forwarded {
-		p.counters.Died += last - first + 1
 	}
 	p.change(first, last, func(r *run) {
 		r.end(Archiving)
@@ -72,6 +72,12 @@ func (p *Partition) seeCycles(offsets []int64, s span) {
 
 // CountDropped adds records to Counters.Dropped, whose dead letters had nowhere to go.
 func (p *Partition) CountDropped(records int64) { p.counters.Dropped += records }
+
+// CountDied adds records to Counters.Died.
+func (p *Partition) CountDied(records int64) { p.counters.Died += records }
+
+// IsFailure reports whether a record was given up for its own fault, and not for waiting too long or in a full queue.
+func (c Cause) IsFailure() bool { return c != Expired && c != Overflowed }
 
 // number gives the dead letters of a run the next consecutive numbers.
 func (p *Partition) number(r *run) {

@@ -33,7 +33,8 @@ type Config struct {
 	Committed     bool // the caller reads only committed records for Acquire
 	NoRenewal     bool // members may not extend their locks: share.renew.acknowledge.enable
 	DeadLetters   bool // records that are given up become dead letters, and are kept until these are stored
-	Forwards      bool // dead letters go to a queue or an exchange, as for a delay, so expiry and overflow do not count as deaths
+	Forwards      bool // dead letters go to a queue, as for a delay, so expiry and overflow do not count as deaths
+	Routes        bool // dead letters go to an exchange, so the caller counts the deaths once it knows their routes
 	// RecordsAttempts turns on histories (history.go) and isolation (isolation.go). Release 0.5 cannot read what they store.
 	RecordsAttempts bool
 	// Backoff returns how long a record is held back after that many of its deliveries have

@@ -93,6 +93,7 @@ type routingStep struct {
 	records      []*routedRecord
 	destinations []*routed
 	unrouted     int64 // how many go nowhere
+	died         int64 // how many have failed, and go to no delay queue for a retry
 }
 
 // route writes the next dead letters to the destinations that the router names. With again, it begins a new
@@ -127,6 +128,7 @@ func (p *Partition) route(place Place, pr share.Producer, dead []share.DeadLette
 		s.SkipDeadLetters(b.routing.note(step))
 		s.ConfirmDeadLetters(dead[len(step.records)-1].Number, 0)
 		s.CountDropped(step.unrouted)
+		s.CountDied(step.died)
 		p.planRouting(step)
 	})
 	return true, nil
@@ -231,6 +233,9 @@ func (p *Partition) routes(place Place, dead []share.DeadLetter) (*routingStep, 
 		}
 		if own.missing == 0 {
 			step.unrouted++
+		}
+		if dead[n].Cause.IsFailure() && !slices.ContainsFunc(places, func(to Place) bool { return to.Delays }) {
+			step.died++
 		}
 		step.records = append(step.records, own)
 	}

@@ -48,6 +48,8 @@ type Place struct {
 	Fingerprint string
 	// Queue says that the dead letters become jobs. They get a trail, and lose their delay and time to live.
 	Queue bool
+	// Delays says that the topic's queue routes its jobs onwards when they expire. Only Route sets it.
+	Delays bool
 	// Route, if not nil, returns the places of each dead letter. Topic and Partition do not count then.
 	// pass, if not nil, hands the dead letter to something that is no topic.
 	Route func(*record.Record) (places []Place, pass *Pass, err error)

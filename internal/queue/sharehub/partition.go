@@ -51,8 +51,8 @@ type Partition struct {
 	ctx    context.Context // ends when the partition is thrown away
 	cancel context.CancelFunc
 
-	startTime  atomic.Pointer[recordTime]     // see timeOfStart
-	lastHealth atomic.Pointer[healthSnapshot] // see publishHealth
+	startTime atomic.Pointer[recordTime] // see timeOfStart
+	lastDeath atomic.Pointer[time.Time]  // see diedRecently
 
 	mu struct {
 		sync.Mutex
@@ -91,7 +91,6 @@ type Partition struct {
 
 		removed   removals
 		flow      flowMeter
-		outcomes  recentMeter
 		admission *admission // nil: no batch is refused
 
 		holderWaits bool        // see HolderHasRoom
@@ -459,7 +458,6 @@ func (p *Partition) unlock() {
 		p.setMemory(p.mu.share.Memory())
 		p.limitHistories()
 		p.collectCounters()
-		p.publishHealth()
 	}
 	calls := p.mu.calls
 	p.mu.calls = nil

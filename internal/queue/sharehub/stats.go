@@ -42,8 +42,6 @@ type Stats struct {
 	// Gateways has the hash of each of these leases that stands for AMQP's consumers. Serving lacks their jobs.
 	Gateways []uint64
 	Serving  share.Serving
-	// Recent summarizes the last attempts. Only StatsOf fills it.
-	Recent queuewire.Recent
 	// Flows covers the time since the previous call of StatsOf, for the partitions in which jobs or
 	// fetches have waited. Only StatsOf fills it.
 	Flows []share.Flow
@@ -169,7 +167,9 @@ func (p *Partition) collectCounters() {
 	}
 	p.mu.removed.add(&c)
 	p.mu.flow.add(&c)
-	p.mu.outcomes.add(&c)
+	if c.Died > 0 {
+		p.lastDeath.Store(new(time.Now()))
+	}
 	p.counters.Lock()
 	p.counters.Add(&c)
 	p.counters.Unlock()
@@ -199,7 +199,6 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 		if flow := p.takeFlow(c.Ready, c.Unread); flow.Ready > 0 || flow.AtLimit || flow.AtLockLimit || flow.FetchSeconds > 0 {
 			s.Flows = append(s.Flows, flow)
 		}
-		s.Recent.Include(p.mu.outcomes.read())
 		s.Renewed += p.mu.share.Renewed()
 		s.Serving.Add(p.mu.share.Serving())
 		for member := range p.mu.share.Owners {

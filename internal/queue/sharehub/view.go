@@ -71,7 +71,7 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, listing queu
 	v.Priority, _ = p.mu.share.NextPriority()
 	_, v.WaitingBytes = p.mu.share.Length()
 	p.collectCounters() // so that the view includes the jobs that this call has removed
-	v.Recent = p.mu.outcomes.read()
+	v.Died = p.diedRecently()
 	v.Removed, v.SparedBytes = queuewire.Removed(p.mu.removed), p.spared()
 	if v.Warning == "" && p.mu.share.TimedOutWithin(timeoutShown) {
 		v.Warning = "a lock has run out in the last 10 minutes, so its job may run twice; " +

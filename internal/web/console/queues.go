@@ -295,9 +295,7 @@ func (r *request) queuePage() error {
 		if len(view.Advice.Topics) > 1 {
 			view.Charts.Missing = strings.TrimSpace("The charts and the advice count all topics of group " + h.Group + ". " + view.Charts.Missing)
 		}
-		if !s.IsFailing() { // otherwise the queue's own finding says so
-			view.Trouble = groupTrouble(view.Advice)
-		}
+		view.Trouble = groupTrouble(view.Advice)
 	}
 	if len(s.Members) == 0 && (view.Advice == nil || view.Advice.Consumers == 0) {
 		if view.FailedIn = r.failedIn(s); len(view.FailedIn) > 0 {

@@ -64,7 +64,7 @@ func listedTrouble(s jobs.QueueSummary, f jobs.Finding) trouble {
 		t.Fix = admin.Remedy(s.QueueState, f)
 	case f.Kind == jobs.NoWorkers:
 		t.Fix = "start one with: fanfold queue work " + s.Key().Args() + " --exec COMMAND"
-	case f.Kind == jobs.Failing && s.IsFailing():
+	case isAboutRetries(s.QueueState, f):
 		t.Fix = "see their errors"
 		t.State = queuewire.Retrying
 	case f.Kind == jobs.DeadJobs && s.DeadShared:
@@ -83,7 +83,7 @@ func pageTroubles(s *jobs.QueueState, scaling *advice.Advice, holdsDead bool) (t
 		switch {
 		case f.Kind == jobs.NoWorkers && needsNoWorker, f.Kind == jobs.NoDeadTopic && holdsDead:
 			continue
-		case f.Kind == jobs.Failing:
+		case isAboutRetries(s, f):
 			t.State = queuewire.Retrying
 		case f.Kind == jobs.DeadJobs:
 			t.State = "dead"
@@ -94,4 +94,9 @@ func pageTroubles(s *jobs.QueueState, scaling *advice.Advice, holdsDead bool) (t
 		troubles = append(troubles, t)
 	}
 	return troubles
+}
+
+// isAboutRetries reports whether the queue's retrying jobs explain a finding. A queue without a backoff has none.
+func isAboutRetries(s *jobs.QueueState, f jobs.Finding) bool {
+	return (f.Kind == jobs.Failing || f.Kind == jobs.Retrying) && s.Retrying != nil && *s.Retrying > 0
 }

@@ -128,7 +128,8 @@ func TestSilentEndpointIsAFindingUnlessItsJobsAreSlow(t *testing.T) {
 		"it never responded":                {`,"concurrency":1`, 0, true},
 		"one key may not use the last slot": {`,"concurrency":2`, 0, true},
 		"slots are free":                    {"", 0, false},
-		"it was fast":                       {`,"concurrency":1,"push_timeout":"1h"`, time.Second, true},
+		"it was fast":                       {`,"concurrency":1`, time.Second, true},
+		"it was fast, but may be slow":      {`,"concurrency":1,"push_timeout":"30m"`, time.Second, false},
 		"it was slow":                       {`,"concurrency":1`, 50 * time.Second, false},
 		"it has a long timeout":             {`,"concurrency":1,"push_timeout":"1h"`, 0, false},
 	} {

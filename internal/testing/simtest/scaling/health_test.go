@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
 )
 
@@ -61,6 +63,10 @@ func (l *loop) takeOne(node int32, header ...string) (receipt string) {
 // runJobs publishes jobs, and ends an attempt of each with ack, nack or reject.
 func (l *loop) runJobs(n int, verb string) {
 	l.publish(n)
+	l.endAttempts(n, verb)
+}
+
+func (l *loop) endAttempts(n int, verb string) {
 	for range n {
 		l.call(http.MethodPost, "/v1/queues/"+queue+"/"+verb, fmt.Sprintf(`{"receipts":[%q]}`, l.takeOne(1)))
 	}
@@ -68,10 +74,10 @@ func (l *loop) runJobs(n int, verb string) {
 
 func TestHealthOfAFailingQueue(t *testing.T) {
 	simulate(t, setup{metrics: true, settings: `,"backoff":"1h","max_backoff":"1h"`}, func(l *loop) {
-		l.runJobs(20, "ack")
+		l.runJobs(60, "ack")
 		l.runJobs(5, "nack")
 		l.advance(2 * time.Minute)
-		l.wantHealth("ok")
+		l.wantHealth("retrying")
 		if a := l.advice(); a.State != advice.OK || !strings.Contains(a.Text, "5 records wait for a retry") {
 			l.t.Errorf("with a few retries: %+v", a)
 		}
@@ -81,9 +87,68 @@ func TestHealthOfAFailingQueue(t *testing.T) {
 		if a := l.advice(); a.State != advice.Poison || !strings.Contains(a.Text, "50 records wait for a retry") {
 			l.t.Errorf("long after the last failure: %+v", a)
 		}
-		l.runJobs(50, "ack")
-		l.wantHealth("ok")
+		for range 4 {
+			l.runJobs(100, "ack")
+		}
+		l.advance(15 * time.Second)
+		l.wantHealth("retrying")
 	})
+}
+
+func TestHealthOverSeveralLeadersAndRestarts(t *testing.T) {
+	simulate(t, setup{nodes: 3, partitions: 6, metrics: true, settings: `,"backoff":"1h","max_backoff":"1h"`}, func(l *loop) {
+		l.publishKeys(12, 12, "")
+		l.endAttempts(12, "nack")
+		l.advance(time.Minute)
+		l.wantHealth("failing", finding.Failing)
+		for node := int32(1); node <= 3; node++ {
+			l.must(l.Node(node).Stop())
+			l.must(l.Node(node).Start())
+			l.must(l.AwaitHealthy(l.ctx))
+		}
+		l.advance(2 * time.Minute)
+		l.runJobs(1, "ack")
+		l.advance(15 * time.Second)
+		l.wantHealth("retrying")
+	})
+}
+
+func TestHealthOfAnAMQPQueueWithoutDeadLetters(t *testing.T) {
+	simulate(t, setup{metrics: true, arguments: frame.Table{}}, func(l *loop) {
+		l.publish(1)
+		for i := range 48 {
+			l.advance(10 * time.Second)
+			l.endAttempts(1, "nack")
+			if i > 18 {
+				l.wantHealth("failing", finding.Failing)
+			}
+		}
+		l.endAttempts(1, "reject")
+		l.advance(5 * time.Minute)
+		l.wantHealth("jobs dying", finding.DeadJobs)
+	})
+}
+
+func TestHealthWithADeadLetterExchange(t *testing.T) {
+	for name, c := range map[string]struct {
+		target  frame.Table
+		status  string
+		sources []string
+	}{
+		"a retry":      {frame.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue, "x-message-ttl": int32(60_000)}, "ok", nil},
+		"a parked job": {frame.Table{"x-message-ttl": int32(60_000)}, "jobs dying", []string{finding.DeadJobs}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, setup{metrics: true, arguments: frame.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"}}, func(l *loop) {
+				conn, err := pod{loop: l, node: 1}.dialAMQP(amqpwire.Declare("target", amqpwire.Durable, c.target))
+				l.must(err)
+				l.must(conn.Close())
+				l.runJobs(1, "reject")
+				l.advance(15 * time.Second)
+				l.wantHealth(c.status, c.sources...)
+			})
+		})
+	}
 }
 
 func TestHealthAfterJobsHaveLeftUnfinished(t *testing.T) {
@@ -112,6 +177,7 @@ func TestHealthWithHangingWorkers(t *testing.T) {
 	s.nodes = 3
 	s.metrics = true
 	simulate(t, s, func(l *loop) {
+		l.call(http.MethodPut, "/v1/queues/"+queue, `{"visibility":"30s"}`)
 		l.jobTime.Store(int64(time.Second))
 		l.publishBacklog()
 		l.beginWith(2)
@@ -134,6 +200,9 @@ func TestHealthAtTheLockLimit(t *testing.T) {
 		l.publishBacklog()
 		l.scale(1)
 		l.advance(startDelay + reportedWithin)
+		l.wantHealth("ok") // the visibility timeout allows for jobs of 6 hours
+		l.call(http.MethodPut, "/v1/queues/"+queue, `{"visibility":"30s"}`)
+		l.advance(15 * time.Second)
 		l.wantHealth("stuck", finding.Stuck)
 	})
 }

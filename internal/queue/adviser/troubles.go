@@ -23,10 +23,25 @@ func (a *Adviser) StuckFindings() (found []finding.Finding) {
 	return found
 }
 
+// FailingFindings reports the failing queues of the groups that this node coordinates.
+func (a *Adviser) FailingFindings() (found []finding.Finding) {
+	for _, g := range a.stalled() {
+		for _, f := range g.Failing {
+			q := queuewire.Queue{Topic: f.Topic, Group: g.Group}
+			found = append(found, finding.Finding{
+				Severity: finding.Warning, Topic: q.Topic, Group: q.Group,
+				What: fmt.Sprintf("%s is failing: %s", q, f.Reason),
+				Fix:  "see the details: fanfold queue describe " + q.Args(),
+			})
+		}
+	}
+	return found
+}
+
 // logStuck logs the queues of a group that have become stuck.
-func (a *Adviser) logStuck(group string, before, now []queuewire.Standstill) {
+func (a *Adviser) logStuck(group string, before, now []queuewire.Trouble) {
 	for _, s := range now {
-		if !slices.ContainsFunc(before, func(known queuewire.Standstill) bool { return known.Topic == s.Topic }) {
+		if !slices.ContainsFunc(before, func(known queuewire.Trouble) bool { return known.Topic == s.Topic }) {
 			a.host.Log.Warn("a queue is stuck", "topic", s.Topic, "group", group, "cause", s.Reason, "remedy", s.Remedy)
 		}
 	}

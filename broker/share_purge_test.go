@@ -49,7 +49,7 @@ func TestPurgeRedriveAndPause(t *testing.T) {
 	queuewire.Delay(&delay.UnknownTags, time.Hour)
 	a.fetch(0, delay)
 	v := a.view(0)
-	if want := (queuewire.Counts{Ready: 4, Locked: 1, Delayed: 1, Oldest: time.UnixMilli(1_700_000_000_000)}); v.Counts != want {
+	if want := (queuewire.Counts{Ready: 4, Locked: 1, Delayed: 1, Retrying: 1, Oldest: time.UnixMilli(1_700_000_000_000)}); v.Counts != want {
 		t.Errorf("counts are %+v, want %+v", v.Counts, want)
 	}
 	if len(v.Runs) != 3 || v.Runs[0].State != queuewire.Locked || v.Runs[0].Member != "a" || time.Until(v.Runs[0].Until) > 30*time.Second ||

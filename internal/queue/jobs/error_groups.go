@@ -19,7 +19,7 @@ type ErrorGroups struct {
 	shapes map[errorShape]*shapeCounts
 }
 
-// These limit an ErrorGroups to about ten megabytes.
+// These limit an ErrorGroups to about fifteen megabytes.
 const (
 	maxSpellings      = 8
 	maxShapes         = 300
@@ -45,8 +45,14 @@ type errorShape struct {
 type shapeCounts struct {
 	// spellings holds the words seen at each position. A position with more than maxSpellings is a wildcard.
 	spellings [][]string
-	// jobs counts the errors by their text, with wildcards.
-	jobs map[string]int64
+	// groups is keyed by the text with a wildcard at each such position.
+	groups map[string]*similarErrors
+}
+
+type similarErrors struct {
+	// text has a wildcard only where these errors differ from each other.
+	text string
+	jobs int64
 }
 
 // Add counts an error for a number of jobs.
@@ -61,7 +67,7 @@ func (g *ErrorGroups) Add(text string, jobs int64) {
 		if g.shapes == nil {
 			g.shapes = map[errorShape]*shapeCounts{}
 		}
-		counts = &shapeCounts{spellings: make([][]string, len(words)), jobs: map[string]int64{}}
+		counts = &shapeCounts{spellings: make([][]string, len(words)), groups: map[string]*similarErrors{}}
 		shape.kind = strings.Clone(shape.kind)
 		g.shapes[shape] = counts
 	}
@@ -98,25 +104,37 @@ func (c *shapeCounts) learn(words []string) {
 		if len(c.spellings[i]) <= maxSpellings {
 			continue
 		}
-		earlier := c.jobs
-		c.jobs = map[string]int64{}
-		for text, jobs := range earlier {
-			c.add(strings.Split(text, " "), jobs)
+		earlier := c.groups
+		c.groups = map[string]*similarErrors{}
+		for _, similar := range earlier {
+			c.add(strings.Split(similar.text, " "), similar.jobs)
 		}
 	}
 }
 
 // add counts an error in its group. It overwrites words.
 func (c *shapeCounts) add(words []string, jobs int64) {
-	for i := range words {
+	masked := slices.Clone(words)
+	for i := range masked {
 		if len(c.spellings[i]) > maxSpellings {
+			masked[i] = wildcard
+		}
+	}
+	key := strings.Join(masked, " ")
+	similar := c.groups[key]
+	if similar == nil {
+		if len(c.groups) < maxGroupsPerShape {
+			c.groups[key] = &similarErrors{strings.Join(words, " "), jobs}
+		}
+		return
+	}
+	for i, word := range strings.Split(similar.text, " ") {
+		if words[i] != word {
 			words[i] = wildcard
 		}
 	}
-	text := strings.Join(words, " ")
-	if _, known := c.jobs[text]; known || len(c.jobs) < maxGroupsPerShape {
-		c.jobs[text] += jobs
-	}
+	similar.text = strings.Join(words, " ")
+	similar.jobs += jobs
 }
 
 // An ErrorGroup is a number of jobs with similar errors.
@@ -137,9 +155,10 @@ type ErrorGroup struct {
 func (g *ErrorGroups) Largest(n int) []ErrorGroup {
 	var groups []ErrorGroup
 	for shape, counts := range g.shapes {
-		for text, jobs := range counts.jobs {
+		for _, similar := range counts.groups {
+			text := similar.text
 			groups = append(groups, ErrorGroup{
-				Text: strings.ReplaceAll(text, wildcard, "*"), Search: shape.search(text), Jobs: jobs, Shortened: shape.shortened, kind: shape.kind,
+				Text: strings.ReplaceAll(text, wildcard, "*"), Search: shape.search(text), Jobs: similar.jobs, Shortened: shape.shortened, kind: shape.kind,
 			})
 		}
 	}

@@ -33,6 +33,9 @@ func TestOutageDoesNotHideASecondFault(t *testing.T) {
 	for i := range 20 {
 		texts = append(texts, fmt.Sprintf("HTTPError: GET /orders/%d returned 404", i))
 	}
+	for i := range 10 {
+		texts = append(texts, fmt.Sprintf("order %d timed out", i), fmt.Sprintf("card declined: customer %d", i))
+	}
 	texts = append(texts, "exit status 1", "exit status 1", "exit status 1", "exit status 12", "exit status 12", `KeyError: "a b"`)
 	var groups ErrorGroups
 	for _, text := range texts {
@@ -45,7 +48,8 @@ func TestOutageDoesNotHideASecondFault(t *testing.T) {
 			t.Errorf("%s finds %d of %d jobs", g.Search, found, g.Jobs)
 		}
 	}
-	want := []string{"1000 HTTPError: GET * returned 503", "20 HTTPError: GET * returned 404", "3 exit status 1", "2 exit status 12", `1 KeyError: "a b"`}
+	want := []string{"1000 HTTPError: GET * returned 503", "20 HTTPError: GET * returned 404",
+		"10 card declined: customer *", "10 order * timed out", "3 exit status 1", "2 exit status 12", `1 KeyError: "a b"`}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

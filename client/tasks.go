@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,10 +57,11 @@ type TasksConfig struct {
 // It creates a missing queue on first use, with retries that last about eight hours. It never changes an existing
 // queue, and returns an error instead of recreating a deleted queue whose topic was kept.
 type Tasks struct {
-	client *Client // nil in a recorder
-	config TasksConfig
-	queues sync.Map // from a name to its *taskQueue
-	mu     struct {
+	client     *Client // nil in a recorder
+	isRecorder bool
+	config     TasksConfig
+	queues     sync.Map // from a name to its *taskQueue
+	mu         struct {
 		sync.Mutex
 		handlers map[string]Handler // by task name
 		handled  []string           // the queues of those tasks
@@ -95,9 +97,17 @@ func (t Task[Args]) check() error {
 	return nil
 }
 
-// Using returns a copy of the task whose jobs get these options, in place of any earlier ones.
+// Using returns a copy of the task whose jobs also get these options. A zero field keeps its earlier value.
 func (t Task[Args]) Using(options TaskOptions) Task[Args] {
-	t.options = options
+	o := &t.options
+	o.Key = cmp.Or(options.Key, o.Key)
+	o.ID = cmp.Or(options.ID, o.ID)
+	o.Delay = cmp.Or(options.Delay, o.Delay)
+	o.TTL = cmp.Or(options.TTL, o.TTL)
+	o.Priority = cmp.Or(options.Priority, o.Priority)
+	if options.Headers != nil {
+		o.Headers = options.Headers
+	}
 	return t
 }
 
@@ -134,7 +144,7 @@ func (t Task[Args]) EnqueueTx(ctx context.Context, tasks *Tasks, tx Execer, args
 	if call.err != nil {
 		return call.err
 	}
-	if tasks.client == nil {
+	if tasks.isRecorder {
 		tasks.record(call.message)
 		return nil
 	}
@@ -152,8 +162,10 @@ func (ts *Tasks) EnqueueBatch(ctx context.Context, calls ...TaskCall) []Publishe
 		switch {
 		case call.err != nil:
 			results[i].Err = call.err
-		case ts.client == nil:
+		case ts.isRecorder:
 			results[i] = ts.record(call.message)
+		case ts.client == nil:
+			results[i].Err = errRecorder
 		default:
 			if failedQueues[queue] == nil {
 				failedQueues[queue] = ts.ensureQueue(ctx, queue)
@@ -203,11 +215,11 @@ func (ts *Tasks) Schedule(ctx context.Context, spec Schedule, call TaskCall) (*S
 	return ts.client.Schedules().Create(ctx, spec)
 }
 
-var errRecorder = errors.New("a task recorder has no broker; use package fanfoldtest")
+var errRecorder = errors.New("this Tasks has no broker; create it with NewTasks, in a test with the client of package fanfoldtest")
 
 // NewTaskRecorder returns a Tasks for tests, which needs no broker or database. It validates and records what is
 // enqueued, and runs nothing. Read the jobs with [Task.Recorded] or [Tasks.Recorded].
-func NewTaskRecorder() *Tasks { return &Tasks{} }
+func NewTaskRecorder() *Tasks { return &Tasks{isRecorder: true} }
 
 func (ts *Tasks) record(m Message) Published {
 	ts.mu.Lock()
@@ -220,7 +232,7 @@ func (ts *Tasks) record(m Message) Published {
 // Recorded returns all jobs that a [NewTaskRecorder] has recorded, in order and with their options.
 // It panics if ts is not a recorder, because a test that expects no jobs would always pass.
 func (ts *Tasks) Recorded() []Message {
-	if ts.client != nil {
+	if !ts.isRecorder {
 		panic("client.Tasks.Recorded: use NewTaskRecorder to record tasks")
 	}
 	ts.mu.Lock()

@@ -73,3 +73,18 @@ func FuzzTaskArguments(f *testing.F) {
 		}
 	})
 }
+
+func TestTaskOptionsAddUp(t *testing.T) {
+	task := Task[struct{}]{Name: "a", Queue: "q"}
+	call := task.Using(TaskOptions{Delay: time.Hour}).Using(TaskOptions{Key: "k"}).Prepare(struct{}{})
+	if m := call.message; m.Delay != time.Hour || string(m.Key) != "k" {
+		t.Errorf("the job has the delay %v and the key %q", m.Delay, m.Key)
+	}
+}
+
+func TestZeroTasksIsNoRecorder(t *testing.T) {
+	task := Task[struct{}]{Name: "a", Queue: "q"}
+	if _, err := task.Enqueue(t.Context(), &Tasks{}, struct{}{}); err == nil {
+		t.Error("the job is discarded without an error")
+	}
+}

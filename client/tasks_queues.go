@@ -78,7 +78,10 @@ func (c *Client) createTaskQueue(ctx context.Context, queue string, options Queu
 	o := outage{topic: queue, group: queue, rotation: &c.rotation}
 	for try := 0; ctx.Err() == nil; try++ {
 		err := o.ask(ctx, &c.dials, func(ctx context.Context) error {
-			_, err := c.makeQueue(ctx, c.groups, spec)
+			made, err := c.makeQueue(ctx, c.groups, spec)
+			if err == nil && len(made.Missing) > 0 {
+				c.log.Warn(made.MissingNote(spec.Queue), "queue", queue)
+			}
 			return err
 		})
 		switch {
@@ -88,7 +91,7 @@ func (c *Client) createTaskQueue(ctx context.Context, queue string, options Queu
 			return nil // the producer or worker role; publishing or subscribing reports a missing queue
 		case queuewire.CauseOf(err) == queuewire.WasDeleted:
 			return fmt.Errorf("%w while its topic stayed, so its finished jobs would run again; "+
-				"create it with: fanfold queue create %s --from end (or --from beginning)", err, queue)
+				"create it with: fanfold queue create %s --retry-for 8h --from end (which skips all jobs in the topic) or --from beginning (which runs them all)", err, queue)
 		case !passes(err) && !c.rotation.awaits(err) && !errors.Is(err, errNoHandshake):
 			return withFieldName(err, fields)
 		}

@@ -160,6 +160,9 @@ func (r *request) create() error {
 	for i, note := range made.Notes {
 		made.Notes[i] = fromFlag.Replace(r.reword(note))
 	}
+	if len(made.Missing) > 0 {
+		made.Notes = append(made.Notes, made.MissingNote(s.Queue))
+	}
 	if made.Existed || s.DryRun {
 		return r.answer(http.StatusOK, admin.MadeQueueOf(s, made))
 	}

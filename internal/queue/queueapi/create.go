@@ -88,6 +88,9 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	if err := cmp.Or(checkSpec(&d.Spec), s.checkPush(c, d.Queue, d.Push)); err != nil {
 		return Entry{}, nil, err
 	}
+	if s.isProducerOfDeleted(c, &d) {
+		return Entry{}, nil, errWasDeleted()
+	}
 	if !ofGateway {
 		if err := s.Allow(c, Need{OpCount, d.Queue}); err != nil {
 			return Entry{}, nil, err
@@ -115,6 +118,9 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	e := catalog.LookUp(m.Image, d.Queue)
 	if d.Mode == queuewire.OnlyCreate && !ofGateway && e.Works() && (m.made.Existed || !d.DryRun) {
 		m.made.Retries = retriesOf(&inner(s).Effective(d.Queue, e.Configs).Share)
+		if m.made.Existed {
+			m.made.Missing = missingConfigs(d.Configs, e)
+		}
 	}
 	if !d.DryRun {
 		if m.made.Removes != nil { // SQS and earlier clients cannot show it
@@ -132,6 +138,32 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 		}
 	}
 	return e, &m.made, nil
+}
+
+func errWasDeleted() error {
+	return refusal(kerr.PolicyViolation, queuewire.WasDeleted, "the queue was deleted")
+}
+
+// isProducerOfDeleted reports whether a caller who may only publish asks for a topic's deleted queue. A mere denial would
+// let it publish jobs that no queue has.
+func (s *Service) isProducerOfDeleted(c Caller, d *Declaration) bool {
+	if d.Mode != queuewire.OnlyCreate || !d.KeepDeleted || d.Group != d.Topic || s.May(c, Need{OpCount, d.Queue}) {
+		return false
+	}
+	image := inner(s).Image()
+	return s.May(c, Need{OpPublish, d.Queue}) && !catalog.LookUp(image, d.Queue).Works() && catalog.WasDeleted(image, d.Queue) && image.Topic(d.Topic) != nil
+}
+
+// missingConfigs returns queuewire.Made.Missing.
+func missingConfigs(wanted map[string]string, e Entry) (missing []string) {
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		_, isSet := e.Configs[name]
+		ofRetries := name == setting.Deliveries || name == setting.Backoff || name == setting.MaxBackoff
+		if !isSet && !ofRetries && setting.Of(name).On(wanted) {
+			missing = append(missing, name+"="+wanted[name])
+		}
+	}
+	return missing
 }
 
 func retriesOf(c *configs.ShareGroupConfig) *queuewire.Retries {

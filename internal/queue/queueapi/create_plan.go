@@ -73,7 +73,7 @@ func (m *making) plan(ctx context.Context) error {
 		}
 		return nil
 	case m.refusesDeleted():
-		return refusal(kerr.PolicyViolation, queuewire.WasDeleted, "the queue was deleted")
+		return errWasDeleted()
 	case d.Mode == queuewire.ForWorker && e.Queue == nil && catalog.HasQueues(m.Before, d.Group):
 		if m.s.May(m.caller, Need{OpTake, d.Queue}) {
 			m.Join(d.Queue)

@@ -124,6 +124,18 @@ type Made struct {
 
 	// Retries is set with OnlyCreate, whose caller cannot know which settings apply. Brokers before 0.7 leave it out.
 	Retries *Retries `json:"retries,omitempty"`
+	// Missing lists, as name=value, the requested configs that a queue kept by OnlyCreate does not set. A different value
+	// is taken for an operator's choice, and Retries covers the configs of retries.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// MissingNote explains Missing, which must not be empty.
+func (m *Made) MissingNote(q Queue) string {
+	command := "fanfold queue create " + q.Topic
+	if q.Group != q.Topic {
+		command += " --group " + q.Group
+	}
+	return "the queue already existed, so it lacks some of the requested settings; to add them, run: " + command + " -c " + strings.Join(m.Missing, " -c ")
 }
 
 // Retries summarizes how a queue retries a failing job. Workers can observe that, so it needs no permission to read configs.

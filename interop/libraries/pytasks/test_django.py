@@ -205,6 +205,7 @@ class Refusing(Project):
         self.shell(
             "import outside",
             "raises(InvalidTask, 'installed app', outside.stray.enqueue)",
+            "raises(TypeError, 'invalid arguments', lambda: echo.enqueue(misspelled=1))",
             "raises(TypeError, 'Unsupported type', echo.enqueue, timezone.now())",
             "assert task_backends.create_connection('default').client is default_task_backend.client",
         )

@@ -123,6 +123,10 @@ class Starting(Processes):
 
 
 class Stopping(Processes):
+    def test_an_application_that_works_during_its_import_is_refused(self):
+        self.write("app.py", APPLICATION + "tasks.work()")
+        self.exits(self.worker(), 1)
+
     def test_a_signal_during_the_import_is_not_lost(self):
         slow = "signal.signal(signal.SIGTERM, lambda *_: note('term')); note('slow'); wait_for('gate')"
         self.write("app.py", APPLICATION + slow)

@@ -17,7 +17,7 @@ const KEEP_EXISTING = { if_exists: "keep" };
 interface Made {
   existed: boolean;
   changes: { what: string; before: string }[];
-  notes: string[];
+  notes?: string[];
   retries?: { max_deliveries: number; period_ms: number };
 }
 
@@ -34,8 +34,7 @@ async function createIfMissing(transport: Transport, queue: string, body: string
     if (error instanceof FanfoldError && error.message.includes('unknown field "if_exists"')) return createInSteps(transport, path, body, signal);
     throw error;
   });
-  if (made.existed) return;
-  for (const note of made.notes) transport.warn(`queue "${queue}": ${withOptionNames(note)}`);
+  for (const note of made.notes ?? []) transport.warn(`queue "${queue}": ${withOptionNames(note)}`);
 }
 
 /** Creates a queue on Fanfold 0.6, whose PUT cannot be conditional. */
@@ -60,7 +59,7 @@ export async function ensureQueue(transport: Transport, queue: string, body: str
       if (!(error instanceof FanfoldError)) throw error;
       if (error.code === "denied") return; // the producer or worker role; a publish or take reports a missing queue
       if (error.message === WAS_DELETED) {
-        const remedy = `create it with: fanfold queue create ${queue} --from end (or --from beginning)`;
+        const remedy = `create it with: fanfold queue create ${queue} --retry-for 8h --from end (which skips all jobs in the topic) or --from beginning (which runs them all)`;
         throw new FanfoldError(error.code, `queue "${queue}" was deleted while its topic stayed, so its finished jobs would run again; ${remedy}`);
       }
       const code = error.code === "uncertain" ? "unavailable" : error.code; // no job has been sent

@@ -197,6 +197,11 @@ export class Tasks {
 
   #taskOf<Args>(definition: Definition<Args>, options: TaskOptions): Task<Args> {
     const { name, queue, parse } = definition;
+    const prepare = (args: Args, extra?: unknown): TaskCall => {
+      // Array.map passes an index, which is harmless.
+      if (typeof extra === "object") throw new TypeError("pass a job's options with using, as in task.using({ delay }).enqueue(args)");
+      return { task: name, queue, json: encodeArguments(name, args, parse), options };
+    };
     const task: Task<Args> = {
       name,
       queue,
@@ -207,9 +212,9 @@ export class Tasks {
         return task;
       },
       using: (more) => this.#taskOf(definition, { ...options, ...checkTaskOptions(more) }),
-      prepare: (args) => ({ task: name, queue, json: encodeArguments(name, args, parse), options }),
-      enqueue: async (args) => this.#enqueue(task.prepare(args)),
-      enqueueTx: async (tx, args) => this.#enqueueTx(tx, task.prepare(args)),
+      prepare,
+      enqueue: async (args, extra?: unknown) => this.#enqueue(prepare(args, extra)),
+      enqueueTx: async (tx, args, extra?: unknown) => this.#enqueueTx(tx, prepare(args, extra)),
     };
     return task;
   }

@@ -32,6 +32,7 @@ test("mistakes in definitions and options throw at once", limit, async (t) => {
   assert.throws(() => tasks.define("a b", { queue: "q" }), /invalid task name/);
   assert.throws(() => task.using({ dealy: 1 }), /no option "dealy"/);
   assert.throws(() => tasks.define("b", { queue: "q", parse: () => Promise.reject(new Error()) }).prepare({}), /cannot be async/);
+  await assert.rejects(task.enqueue({}, { delay: 1 }), /using/);
   await assert.rejects(tasks.work(), /task.handle/);
   await assert.rejects(tasks.enqueueBatch([{ to: "ada" }]), /task.prepare/);
 });

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
-
+	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 func TestDeclaringADeletedQueue(t *testing.T) {
@@ -109,4 +109,22 @@ func TestConditionalDeclarationKeepsTheSettings(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestConditionalDeclarationReportsWhatItCannotDo(t *testing.T) {
+	b := startAPI(t, with(withACLs, "super.users", "User:root"), nil)
+	b.SetPassword("root", "pw")
+	b.SetPassword("producer", "pw")
+	b.Allow("producer", acl.Write, acl.Topic, "q")
+	root, producer := basic("root", "pw"), basic("producer", "pw")
+	const put, keep = "PUT /v1/queues/q", `{"if_exists":"keep","if_deleted":"refuse","fair":true,"max_deliveries":17}`
+	b.want(put, "", http.StatusCreated, root...)
+	if a := b.want(put, keep, http.StatusOK, root...); len(a.Notes) != 1 || !strings.HasSuffix(a.Notes[0], "create q -c fanfold.delivery.fair=true") {
+		t.Errorf("the notes are %q", a.Notes)
+	}
+	b.want(put, keep, http.StatusForbidden, producer...)
+	b.want("DELETE /v1/queues/q", "", http.StatusOK, root...)
+	if a := b.want(put, keep, http.StatusConflict, producer...); !a.WasDeleted {
+		t.Errorf("the producer is told: %s", a.Detail)
+	}
 }

@@ -7,12 +7,14 @@ from collections.abc import Callable
 from functools import partial
 
 from ._command import add_worker_arguments, run_worker
-from ._tasks import Tasks
+from ._tasks import Tasks, loading_application
 
 
 def _load(options: argparse.Namespace) -> Callable[[], None]:
     module, _, name = options.application.partition(":")
+    loading_application.set(True)
     tasks = getattr(importlib.import_module(module), name, None)
+    loading_application.set(False)
     if not isinstance(tasks, Tasks):
         sys.exit(f"{options.application} is not a Tasks object; write MODULE:NAME, such as shop.jobs:tasks")
     try:

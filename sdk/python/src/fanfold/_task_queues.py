@@ -36,9 +36,8 @@ async def _create_if_missing(transport: Transport, queue: str, body: Json) -> No
         if 'unknown field "if_exists"' not in error.message:
             raise
         made = await _create_in_steps(transport, path, body)
-    if not made["existed"]:
-        for note in made["notes"]:
-            log.warning('queue "%s": %s', queue, note)
+    for note in made.get("notes", ()):
+        log.warning('queue "%s": %s', queue, note)
 
 
 async def _create_in_steps(transport: Transport, path: str, body: Json) -> Json:
@@ -68,7 +67,8 @@ async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError 
                 return FanfoldError(
                     error.code,
                     f'queue "{queue}" was deleted while its topic stayed, so its finished jobs would run again; '
-                    f"create it with: fanfold queue create {queue} --from end (or --from beginning)",
+                    f"create it with: fanfold queue create {queue} --retry-for 8h "
+                    "--from end (which skips all jobs in the topic) or --from beginning (which runs them all)",
                 )
             if not error.temporary or monotonic() >= deadline:
                 code = "unavailable" if error.code == "uncertain" else error.code  # no job has been sent

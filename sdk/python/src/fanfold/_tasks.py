@@ -49,6 +49,7 @@ TASK_HEADER = "fanfold.task"
 TASK_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}")
 
 running_job: ContextVar[Job[Any]] = ContextVar("fanfold_job")
+loading_application = ContextVar("fanfold_loading", default=False)  # the worker command is importing it
 
 
 class UnknownTask(FanfoldError):
@@ -219,6 +220,8 @@ class Tasks:
             middleware: Plain functions `f(job, call_next)` around every task, including async tasks.
             outbox_table: The table for enqueue_tx.
         """
+        if isinstance(client, str | list):
+            raise TypeError("the first argument must be a client, such as Fanfold(url)")
         if not all(callable(layer) and not is_async(layer) for layer in middleware):
             raise TypeError("the middleware of tasks must be plain functions, even for async tasks")
         self._client = client
@@ -267,6 +270,10 @@ class Tasks:
 
     async def work_async(self, queues: Sequence[str] | None = None, **options: Unpack[WorkOptions]) -> None:
         """Like work. Async tasks run on the caller's event loop."""
+        if loading_application.get():  # the command's flags and its supervision would not apply
+            raise RuntimeError('the worker command calls work itself; put this call under: if __name__ == "__main__":')
+        if isinstance(queues, str):
+            raise TypeError(f"queues is a list of names, such as [{queues!r}]")
         check_options(options, WorkOptions)
         subscription: SubscribeOptions = {**options, "group": None, "decode": "bytes", "middleware": self._middleware}
         await self._queues.work(self._handlers(queues), subscription)

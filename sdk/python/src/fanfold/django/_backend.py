@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import time
 from collections.abc import Mapping
 from contextlib import nullcontext
@@ -74,6 +75,15 @@ def find_task(path: str) -> Task[..., Any] | None:
     return task if isinstance(task, Task) and apps.get_containing_app_config(task.func.__module__) else None
 
 
+def _check_arguments(task: Task[..., Any], args: Any, kwargs: Json) -> None:
+    """Refuses a call with which every attempt would fail. A decorator may add arguments, so its signature counts."""
+    context = [None] if task.takes_context else []
+    try:
+        inspect.signature(task.func, follow_wrapped=False).bind(*context, *args, **kwargs)
+    except TypeError as error:
+        raise TypeError(f'invalid arguments for task "{task.module_path}": {error}') from None
+
+
 def new_result(task: Task[P, R], args: Any, kwargs: Json) -> TaskResult[P, R]:
     """Returns a result without an id or times. Django raises TypeError if the arguments are not JSON values."""
     return TaskResult(
@@ -118,6 +128,7 @@ class Backend(BaseTaskBackend):
         self.validate_task(task)
         if find_task(task.module_path) is None:
             raise InvalidTask(f"a worker would not find {task.module_path}; define it with @task in an installed app")
+        _check_arguments(task, args, kwargs)
         result = new_result(task, args, kwargs)
         now = timezone.now()
         priority = int(task.priority)

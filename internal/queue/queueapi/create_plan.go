@@ -271,6 +271,10 @@ func (m *making) configure(ctx context.Context, defaults map[string]string) erro
 	for name, value := range m.d.Configs {
 		change.Asked[name] = strings.TrimSpace(value)
 	}
+	replaced := setting.Of(setting.ReplaceWaiting).On(m.has)
+	if replaced && change.Asked[setting.Order] == "" && !setting.OrdersByKey(func(name string) string { return cmp.Or(change.Asked[name], change.Has(name)) }) {
+		m.note("order by key ends together with replacement; to keep the order, turn it on explicitly")
+	}
 	notes, err := change.FitBackoff()
 	if err != nil {
 		return refusal(kerr.InvalidConfig, queuewire.BadBackoff, "%v", err)

@@ -46,11 +46,11 @@ func (c Change) Surprises() (notes []string) {
 	if asked[Isolation] == "read_uncommitted" && replaces {
 		notes = append(notes, "read_uncommitted has no effect, because a queue that replaces waiting jobs reads only committed records")
 	}
+	if asked[Fair]+asked[ReplaceWaiting] != "" && replaces && c.value(Fair) == "true" {
+		notes = append(notes, "fairness and replacement use the same key; if the key names a tenant, that tenant's jobs replace each other")
+	}
 	if asked[Order] == "none" && replaces {
 		notes = append(notes, "order by key stays on, because the queue replaces waiting jobs")
-	}
-	if OrdersByKey(c.Has) && !OrdersByKey(c.value) && asked[Order] == "" {
-		notes = append(notes, "order by key ends together with replacement; to keep the order, turn it on explicitly")
 	}
 	if asked[KeyConcurrency]+asked[Order]+asked[ReplaceWaiting] != "" && c.number(KeyConcurrency) > 1 && OrdersByKey(c.value) {
 		notes = append(notes, fmt.Sprintf("with order by key one job of a key runs at a time, not %d", c.number(KeyConcurrency)))

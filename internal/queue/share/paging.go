@@ -235,6 +235,6 @@ func (p *Partition) pageOut(group []*run) {
 // Memory returns about how many bytes the partition takes, without those of its pages.
 func (p *Partition) Memory() int64 {
 	const runMemory = 330 // including its index entries
-	const waitingKeyMemory = 80
+	const waitingKeyMemory = 100
 	return int64(sorted.Map(&p.runs.tree).Len()*runMemory+cap(p.write.Batches)*batchMemory+len(p.waitingKeys)*waitingKeyMemory) + p.expiries.memory()
 }

@@ -272,7 +272,7 @@ func (p *Partition) SetConfig(cfg Config) {
 	} else if p.order == nil {
 		p.order, p.wasOrdered = p.newOrder(), true
 	}
-	p.configureReplacement()
+	p.configureReplacement(&before)
 	p.configureTurns(&before)
 	p.configureExpiry(&before)
 	p.configureLength(before.Length)

@@ -20,7 +20,12 @@ type Update struct {
 	Check uint64
 	// Published is the record's timestamp, in Unix milliseconds.
 	Published int64
+	// Due is when its delay ends, or 0 if it has none.
+	Due int64
 }
+
+// overtakes reports whether a record that is due at a time could not run before u. Keeping it would only hold u up.
+func (u *Update) overtakes(due int64) bool { return due > u.Published && due >= u.Due }
 
 // waitingKey describes the records of a key that had not started when they were seen.
 type waitingKey struct {
@@ -29,6 +34,8 @@ type waitingKey struct {
 	newest int64
 	// kept is the offset of the last record that was exempted from replacement, or noRecord.
 	kept int64
+	// newestDue and keptDue are the values of Update.Due of these two.
+	newestDue, keptDue int64
 	// since is the earliest timestamp of newest and the records that it has replaced.
 	since int64
 	// seen is when the first of these was seen. It ends the wait if a producer's timestamps do not advance.
@@ -37,13 +44,13 @@ type waitingKey struct {
 
 const noRecord = -1
 
-// configureReplacement starts or stops replacing records.
-func (p *Partition) configureReplacement() {
+// configureReplacement starts or stops replacing records. A longer limit also applies to the records that were kept.
+func (p *Partition) configureReplacement(before *Config) {
 	switch {
 	case p.cfg.ReplaceFor == 0 || p.order == nil:
 		p.waitingKeys = nil
 		p.readFirst = 0
-	case p.waitingKeys == nil:
+	case p.waitingKeys == nil || p.cfg.ReplaceFor > before.ReplaceFor:
 		p.order.lines.Scatter()
 		p.order.keys.Scatter()
 		p.restartReplacement()
@@ -88,8 +95,11 @@ func (p *Partition) seeUpdates(all []Update, s span) {
 
 func (p *Partition) seeUpdate(u Update) {
 	key := int64(u.Key)
-	fresh := waitingKey{check: u.Check, newest: u.Offset, kept: noRecord, since: u.Published, seen: p.now}
+	fresh := waitingKey{check: u.Check, newest: u.Offset, newestDue: u.Due, kept: noRecord, since: u.Published, seen: p.now}
 	w, known := p.waitingKeys[key]
+	if known && w.check == u.Check && u.Offset > w.newest && u.overtakes(w.keptDue) && p.isNew(w.kept) {
+		p.replace(key, w.kept)
+	}
 	switch {
 	case !known || w.check != u.Check || !p.isNew(w.newest):
 		w = fresh
@@ -97,17 +107,21 @@ func (p *Partition) seeUpdate(u Update) {
 		// A change of the settings has caused it to be read again.
 	case u.Offset < w.newest:
 		// The surroundings of locked records are read first, so a newer record may be known already.
-		if p.hasWaited(&fresh, w.since) && !p.isNew(w.kept) {
+		newer := Update{Published: w.since, Due: w.newestDue}
+		if p.hasWaited(&fresh, w.since) && !p.isNew(w.kept) && !newer.overtakes(u.Due) {
 			w.kept = u.Offset
+			w.keptDue = u.Due
 		} else {
 			p.replace(key, u.Offset)
 		}
-	case p.hasWaited(&w, u.Published) && !p.isNew(w.kept):
+	case p.hasWaited(&w, u.Published) && !p.isNew(w.kept) && !u.overtakes(w.newestDue):
 		fresh.kept = w.newest
+		fresh.keptDue = w.newestDue
 		w = fresh
 	default:
 		p.replace(key, w.newest)
 		w.newest = u.Offset
+		w.newestDue = u.Due
 		w.since = min(w.since, u.Published)
 	}
 	p.waitingKeys[key] = w

@@ -90,6 +90,7 @@ func (m *replaceModel) changeLeader() {
 
 func (m *replaceModel) actions() map[string]func(*rapid.T) {
 	publish := func(t *rapid.T) {
+		m.delay = rapid.SampledFrom([]time.Duration{0, 0, time.Second, 2 * testReplaceFor}).Draw(t, "delay")
 		for _, key := range rapid.SliceOfN(rapid.Uint64Range(1, 3), 1, 5).Draw(t, "keys") {
 			m.add(key)
 			m.jobs = append(m.jobs, modelJob{})
@@ -167,7 +168,6 @@ func TestReplacementKeepsItsPromises(t *testing.T) {
 	tinyPages(t)
 	longtest.Check(t, func(t *rapid.T) {
 		m := &replaceModel{updates: newUpdates()}
-		m.delay = rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "delay")
 		actions := m.actions()
 		actions["publish"](t)
 		t.Repeat(actions)

@@ -16,7 +16,7 @@ type updates struct {
 	now   time.Time
 	log   []Update
 	state Stored
-	// delay is that of each record.
+	// delay is that of the next records.
 	delay time.Duration
 }
 
@@ -30,7 +30,7 @@ func newUpdates() *updates {
 
 // add appends a record. Keys that differ only above their low 32 bits collide in the first hash.
 func (u *updates) add(key uint64) {
-	u.log = append(u.log, Update{Keyed{int64(len(u.log)), key & (1<<32 - 1)}, key, u.now.UnixMilli()})
+	u.log = append(u.log, Update{Keyed{int64(len(u.log)), key & (1<<32 - 1)}, key, u.now.UnixMilli(), u.now.Add(u.delay).UnixMilli()})
 }
 
 func (u *updates) reading(first, records int64) Reading {
@@ -38,8 +38,8 @@ func (u *updates) reading(first, records int64) Reading {
 	b.Updates = u.log[b.First : b.Last+1]
 	for _, update := range b.Updates {
 		b.Keys = append(b.Keys, update.Keyed)
-		if u.delay > 0 {
-			b.Later = append(b.Later, Later{Offset: update.Offset, NotBefore: time.UnixMilli(update.Published).Add(u.delay)})
+		if update.Due > update.Published {
+			b.Later = append(b.Later, Later{Offset: update.Offset, NotBefore: time.UnixMilli(update.Due)})
 		}
 	}
 	return Reading{first, b.Last + 1, []Read{b}}
@@ -134,6 +134,18 @@ func TestReplacement(t *testing.T) {
 		"a snooze":               {after(Snooze), []int64{0, 2}},
 		"an unstarted job":       {after(Return), []int64{2}},
 		"the time limit":         {everyMinute, []int64{9, 59}},
+		"an update without the delay": {func(u *updates) {
+			u.delay = 24 * time.Hour
+			everyMinute(u)
+			u.delay = 0
+			u.publish(1)
+		}, []int64{60}},
+		"a longer limit": {func(u *updates) {
+			everyMinute(u)
+			cfg := u.cfg
+			cfg.ReplaceFor = time.Hour
+			u.SetConfig(cfg)
+		}, []int64{59}},
 		"a redrive": {func(u *updates) {
 			u.publish(1)
 			u.drain()

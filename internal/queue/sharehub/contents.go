@@ -135,9 +135,6 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 		if cfg.Ordered && len(r.Headers) > 0 {
 			readOriginal(b, offset, r.Headers)
 		}
-		if cfg.ReplaceFor > 0 {
-			p.readUpdate(b, h, r)
-		}
 	}
 	if cfg.Length.CountsBytes() {
 		b.Sizes = append(b.Sizes, share.Sized{Offset: offset, Bytes: int64(len(r.Value))})
@@ -150,6 +147,9 @@ func (p *Partition) note(b *share.Read, offset int64, h *record.Header, r *recor
 	}
 	if cfg.Later && len(r.Headers) > 0 {
 		p.readDelay(b, offset, r.Headers, time.UnixMilli(h.RecordTimestamp(r)))
+	}
+	if cfg.ReplaceFor > 0 {
+		readUpdate(b, h, r)
 	}
 	if cfg.Priorities {
 		p.readPriority(b, offset, r.Headers)

@@ -12,16 +12,21 @@ import (
 // checkSeed is random, so that nobody can construct two keys with the same hashes. The hashes are never stored.
 var checkSeed = maphash.MakeSeed()
 
-// readUpdate notes the record whose key was added to b last, if it takes part in replacement. The caller holds mu.
-func (p *Partition) readUpdate(b *share.Read, h *record.Header, r *record.Record) {
-	if slices.ContainsFunc(r.Headers, marksOlderJob) {
+// readUpdate notes the record whose key was added to b last, if it takes part in replacement. Its delay has been read.
+// An empty key is usually an unset variable, so it counts as none.
+func readUpdate(b *share.Read, h *record.Header, r *record.Record) {
+	if len(r.Key) == 0 || slices.ContainsFunc(r.Headers, marksOlderJob) {
 		return
 	}
-	b.Updates = append(b.Updates, share.Update{
+	u := share.Update{
 		Keyed:     b.Keys[len(b.Keys)-1],
 		Check:     maphash.Bytes(checkSeed, r.Key),
 		Published: min(max(h.RecordTimestamp(r), 0), latestTimestamp),
-	})
+	}
+	if n := len(b.Later); n > 0 && b.Later[n-1].Offset == u.Offset {
+		u.Due = b.Later[n-1].NotBefore.UnixMilli()
+	}
+	b.Updates = append(b.Updates, u)
 }
 
 // marksOlderJob reports whether a header belongs to a dead letter or a redriven copy. Such a record is older than its

@@ -136,7 +136,7 @@ var mainSettings = [][2]string{
 	{setting.MaxBackoff, "Longest backoff"},
 	{setting.DeadLetters, "Dead letters"},
 	{setting.Order, "Order"},
-	{setting.ReplaceWaiting, "Replace waiting jobs for"},
+	{setting.ReplaceWaiting, "Replacement limit"},
 	{setting.Delays, "Delays"},
 	{setting.Priorities, "Priorities"},
 	{setting.Fair, "Fairness"},
@@ -171,6 +171,9 @@ func (h *queueHead) settings() (all []queueSetting, _ error) {
 		}
 		if c.Value != nil && noLimit[c.Name] == *c.Value && *c.Value != "" {
 			s.Shown = "no limit"
+		}
+		if c.Name == setting.Order && s.Shown == "none" && setting.OrdersByKey(h.State.AllConfigs.Value) {
+			s.Shown = "key, because waiting jobs are replaced"
 		}
 		if def := configs.Lookup(configs.Group, c.Name); def != nil {
 			s.Doc, s.Allowed = def.Doc, def.Valid.Text

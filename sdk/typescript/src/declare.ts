@@ -55,6 +55,7 @@ interface Made {
   notes?: string[];
   was_deleted?: boolean;
   jobs?: number;
+  removes?: { jobs: number };
 }
 
 export function bodyOf(options: Omit<QueueOptions, "group">): Record<string, unknown> {
@@ -94,5 +95,6 @@ export async function declare(transport: Transport, topic: string, options: Queu
         `(jobs: ${made.jobs ?? "unknown"}); to prevent this, pass ifDeleted: "refuse" or from: "end"`,
     );
   }
+  if (made.removes?.jobs) transport.warn(`declare ${topic}: the new settings remove waiting jobs (jobs: ${made.removes.jobs})`);
   for (const note of made.notes ?? []) transport.warn(`declare ${topic}: ${withOptionNames(note)}`);
 }

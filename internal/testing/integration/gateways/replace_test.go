@@ -38,6 +38,9 @@ func TestNewerJobReplacesTheWaitingOne(t *testing.T) {
 		s.publish(1, "", "without a key")
 		s.publish(1, "", "without a key")
 		s.take(2, "max=5&wait=1s", 2)
+		s.publish(1, "key=", "empty key")
+		s.publish(1, "key=", "empty key again")
+		s.wantRuns("empty key", "empty key again")
 	})
 }
 

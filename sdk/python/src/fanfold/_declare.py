@@ -24,6 +24,8 @@ OTHER_FIELDS = ("from", "push", "push_timeout", "push_grace", "push_secret", "ne
 
 def body_of(settings: QueueOptions) -> Json:
     check_options(settings, QueueOptions, OTHER_FIELDS)
+    if isinstance(settings.get("replace_waiting"), bool):
+        raise TypeError("replace_waiting is a time limit in seconds, such as 600, or 0 to turn it off")
     body = {name: duration(name, value) if name in DURATIONS else value for name, value in settings.items()}
     if "start" in body:
         body["from"] = body.pop("start")
@@ -68,5 +70,7 @@ async def declare(transport: Transport, topic: str, group: str | None, settings:
             topic,
             made.get("jobs", "unknown"),
         )
+    if removed := (made.get("removes") or {}).get("jobs"):
+        log.warning("declare %s: the new settings remove waiting jobs (jobs: %s)", topic, removed)
     for note in made.get("notes") or ():
         log.warning("declare %s: %s", topic, _with_option_names(note))

@@ -1,14 +1,16 @@
 """`python -m fanfold worker`, with the failures that other systems' process pools are known for."""
 
+import os
 import signal
 import socket
+import time
 
 from rig import Rig, is_running
 
 APPLICATION = """
-import asyncio, ctypes, os, signal, sys, threading, time
+import asyncio, ctypes, os, signal, subprocess, sys, threading, time
 from events import note, wait_for
-from fanfold import Fanfold, Tasks
+from fanfold import Fanfold, Tasks, current_job
 
 tasks = Tasks(Fanfold(os.environ["QUEUE_URL"], timeout=1))
 signal.signal(signal.SIGUSR1, lambda *_: note("usr1"))
@@ -50,7 +52,23 @@ def freeze():
 @tasks.task(queue="q")
 async def block_loop():
     note("block")
-    time.sleep(300)
+    wait_for("unblock")
+
+@tasks.task(queue="q")
+async def bystander():
+    note("bystander", attempt=current_job().attempt)
+    while not os.path.exists("gate"):
+        await asyncio.sleep(0.02)
+
+@tasks.task(queue="q")
+async def hang_in_thread():
+    note("thread")
+    await asyncio.to_thread(wait_for, "never")
+
+@tasks.task(queue="q")
+def spawn():
+    note("spawn", pid=subprocess.Popen(["sleep", "300"]).pid, child=os.getpid())
+    freeze()
 """
 
 
@@ -174,8 +192,59 @@ class Stopping(Processes):
         for child in children:
             self.await_end_of(child)
 
+    def test_subprocesses_end_with_their_child_and_with_the_parent(self):
+        self.enqueue("spawn")
+        worker = self.worker()
+        [first] = self.events("spawn")
+        os.kill(first["child"], signal.SIGKILL)
+        self.await_end_of(first)
+        self.enqueue("spawn")
+        second = self.events("spawn", 2)[1]
+        worker.kill()
+        self.await_end_of(second)
+
+    def test_a_signal_without_a_handler_is_ignored(self):
+        self.enqueue("hold", "other")
+        worker = self.worker()
+        [holding] = self.events("hold")
+        os.kill(holding["pid"], signal.SIGUSR2)
+        self.write("gate")
+        self.assertEqual(self.events("held")[0]["pid"], holding["pid"])
+        self.stop(worker)
+
+    def test_the_first_signal_after_a_refusal_spares_the_running_jobs(self):
+        self.enqueue("hold", "other")
+        worker = self.worker("--processes 2")
+        self.events("hold")
+        self.await_log("has started", 2)
+        self.enqueue("quick")
+        self.events("quick")
+        self.http("DELETE", "queues/q")
+        self.await_log("cannot work")
+        time.sleep(1.5)  # signals within one second count as one
+        worker.terminate()
+        worker.send_signal(signal.SIGUSR1)
+        self.events("usr1")
+        self.write("gate")
+        self.exits(worker, 1)
+        self.assertNotIn("second signal", self.log())
+
 
 class Crashing(Processes):
+    def test_the_only_child_is_replaced_despite_failing_and_hanging_imports(self):
+        self.client.declare("q", visibility=3600)
+        worker = self.worker("--freeze-timeout 5s")
+        self.await_log("has started")
+        self.write("app.py", "raise ConnectionError('the database is down')")
+        self.enqueue("crash")
+        self.await_log("status 1; replacing it")
+        self.write("app.py", "import time; time.sleep(300)")
+        self.await_log("is still importing")
+        self.write("app.py", APPLICATION)
+        self.enqueue("quick")
+        self.events("quick")
+        self.stop(worker)
+
     def test_a_crashing_job_becomes_a_dead_letter(self):
         self.client.declare("q", max_deliveries=3, visibility=2, backoff=0.01)
         job = self.enqueue("crash")
@@ -214,6 +283,12 @@ class Crashing(Processes):
 
 
 class Retiring(Processes):
+    def test_the_process_limit_is_logged(self):
+        self.enqueue("grow")
+        self.enqueue("grow")
+        self.worker("--max-memory 150MiB")
+        self.await_log("only 0 of 1 worker processes are taking jobs: no replacement can start")
+
     def test_a_job_above_the_memory_limit_runs_to_its_end_and_counts(self):
         self.client.declare("q", max_deliveries=1)
         self.enqueue("grow")
@@ -259,3 +334,48 @@ class Freezing(Processes):
     def test_a_task_holds_the_gil(self):
         self.client.declare("q", visibility=3600)
         self.replaced("freeze", "freeze", "--freeze-timeout 3s")
+
+    def test_a_task_hangs_in_a_thread_of_the_loop(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=2, visibility=6)
+        self.replaced("hang_in_thread", "thread")
+
+    def test_a_blocked_loop_costs_other_jobs_no_attempt(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=2, visibility=9)
+        self.client.declare("other", max_running_time=4, visibility=18)
+        job = self.enqueue("bystander", "other")
+        self.worker()
+        self.events("bystander")
+        self.enqueue("block_loop")
+        [blocked] = self.events("block")
+        self.write("gate")
+        self.await_end_of(blocked)
+        self.events("bystander", 2)
+        self.assertEqual([event["attempt"] for event in self.events("bystander")], [1, 1], self.client.job(job))
+
+    def test_a_long_task_may_block_the_loop(self):
+        self.client.declare("other", visibility=3)
+        self.enqueue("bystander", "other")
+        self.worker()
+        self.events("bystander")
+        self.enqueue("block_loop")
+        self.events("bystander", 2)
+        self.write("unblock")
+        self.broker.await_success("q")
+        [blocked] = self.events("block")
+        self.await_end_of(blocked)
+
+    def test_the_child_that_froze_first_may_recover(self):
+        self.client.declare("q", visibility=2)
+        self.enqueue("hold")
+        worker = self.worker()
+        [first] = self.events("hold")
+        os.kill(first["pid"], signal.SIGSTOP)
+        second = self.events("hold", 2)[1]
+        os.kill(second["pid"], signal.SIGSTOP)
+        self.await_end_of(second)
+        third = self.events("hold", 3)[2]
+        os.kill(first["pid"], signal.SIGCONT)
+        self.write("gate")
+        self.await_end_of(third)
+        self.assertTrue(is_running(first["pid"]))
+        self.stop(worker)

@@ -1,5 +1,6 @@
 """One worker process. It reports to its parent, retires when it is no longer healthy, and ends with its parent."""
 
+import math
 import os
 import resource
 import signal
@@ -8,26 +9,19 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 
-from ._background import submit
+from ._background import submit, until
 from ._clock import monotonic, sleep
-from ._isolation import participants
+from ._handlers import Call
+from ._isolation import CONFIRM_WITHIN, participants
 from ._leases import SIGNALS_APART
 from ._log import log
+from ._loop_monitor import LoopMonitor
 from ._signals import on_signals
-from ._supervisor import TICK, State
+from ._supervisor import REPORT, TICK, State
 from ._wire import FanfoldError, text_of
-from ._worker import Worker
+from ._worker import HANGS_AFTER, Worker, hangs, observer
 
-PR_SET_PDEATHSIG = 1
-
-
-def _die_with_parent() -> None:
-    """On Linux the kernel ends even a frozen child. Elsewhere, the child exits when its next report fails."""
-    if sys.platform == "linux":
-        with suppress(ImportError):  # Python can be built without ctypes
-            import ctypes
-
-            ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+BLOCKED_AFTER = 1.0  # the application's loop counts as blocked if one task has occupied it for this long
 
 
 def _peak_memory() -> int:
@@ -40,13 +34,27 @@ def _is_refusal(error: BaseException) -> bool:
     return isinstance(error, FanfoldError) and error.code not in ("stuck", "closed")
 
 
+def _visibility_of(call: Call) -> float:
+    return max(lease.visibility for lease in call.leases)
+
+
+def _postpone_extensions(call: Call, seconds: float) -> None:
+    for lease in call.leases:
+        lease.extend_at = max(lease.extend_at, monotonic() + seconds)
+
+
 class WorkerProcess:
     def __init__(self, descriptor: int, max_memory: float) -> None:
         self._parent = socket.socket(fileno=descriptor)
         self._parent.set_inheritable(False)
         self._parent.setblocking(False)
         self._max_memory = max_memory
-        _die_with_parent()
+        self._workers: list[Worker] = []  # includes those that have ended, whose handlers may still run
+        self._monitor: LoopMonitor | None = None
+        self._visibility = 0.0  # the longest visibility timeout of the running jobs
+        for number in (signal.SIGUSR1, signal.SIGUSR2):
+            if signal.getsignal(number) == signal.SIG_DFL:
+                signal.signal(number, lambda *_: None)  # subprocesses would inherit SIG_IGN
         self._report(State.STARTING)  # the parent may have died already
 
     def run(self, work: Callable[[], None]) -> int:
@@ -54,6 +62,7 @@ class WorkerProcess:
         if problem := self._memory_problem():
             log.error("before its first job, the worker process %s; raise the limit", problem)
             return 1
+        observer.set(self)
         watch = submit(self._watch())
         try:
             with on_signals(wanted=True):
@@ -70,25 +79,60 @@ class WorkerProcess:
             watch.cancel()
             self._report(State.FINISHED)
 
+    def attach(self, worker: Worker) -> None:
+        self._monitor = self._monitor or LoopMonitor()
+        self._workers.append(worker)
+
+    def before_call(self, call: Call) -> None:
+        if (visibility := _visibility_of(call)) > self._visibility:
+            self._visibility = visibility
+            self._report(State.WORKING)
+
     def _report(self, state: State) -> None:
         try:
-            self._parent.send(bytes([state]))
+            self._parent.send(REPORT.pack(state, self._visibility))
         except BlockingIOError:  # the parent is suspended
             pass
-        except OSError:
-            os._exit(1)
+        except OSError:  # the parent has died
+            os.killpg(0, signal.SIGKILL)
 
     def _memory_problem(self) -> str | None:
         peak = _peak_memory()
         return f"has used {peak >> 20} MiB, which exceeds --max-memory" if peak > self._max_memory else None
 
-    def _problem(self, workers: list[Worker]) -> str | None:
+    def _problem(self, workers: list[Worker], monitor: LoopMonitor) -> str | None:
         for worker in workers:
             if worker.failure and not _is_refusal(worker.failure):
                 return f"has lost a subscription ({text_of(worker.failure)})"
-            if jobs := worker.hanging_jobs():
-                return f"is still running job {jobs[0]}, which was told to stop"
+            if call := next(filter(hangs, worker.calls()), None):
+                return f"is still running job {call.leases[0].name}, which was told to stop"
+        if monitor.blocked_for > HANGS_AFTER:
+            return "has an async task that blocks the event loop"
+        if monitor.has_hanging_thread():
+            return "is still running a cancelled call of asyncio.to_thread or run_in_executor"
+        with suppress(OSError):
+            if self._parent.recv(1):
+                return "is no longer needed, because a frozen process has recovered"
         return self._memory_problem()
+
+    async def _handle_blocked_loop(self, calls: list[Call], monitor: LoopMonitor) -> None:
+        """Treats the jobs that wait for the loop as if their process had crashed, which costs them no attempt.
+
+        After their maximum running time, an extension or a nack would make the broker count a timeout against them.
+        """
+        on_loop = [call for call in calls if call.needs_loop]
+        suspects = monitor.suspects(on_loop)
+        waiting = set(on_loop).difference(suspects)
+        for call in waiting:
+            _postpone_extensions(call, 3 * TICK)
+        is_hopeless = monitor.blocked_for > HANGS_AFTER and any(map(hangs, suspects))
+        if is_hopeless and all(call.needs_loop or hangs(call) for call in calls):
+            log.warning("worker process %d exits, because its event loop is still blocked", os.getpid())
+            for call in waiting:
+                _postpone_extensions(call, math.inf)
+            await sleep(TICK)  # another thread writes the log
+            await until(lambda: not any(worker.has_unconfirmed_results() for worker in participants), CONFIRM_WITHIN)
+            os._exit(1)
 
     async def _watch(self) -> None:
         """Runs in the library's thread, so it works even if an async task blocks the main thread.
@@ -97,20 +141,27 @@ class WorkerProcess:
         attempts and the grace period applies, so a job that always exceeds the memory limit would never end.
         """
         state = State.WORKING
-        while not participants:
+        while not participants or not (monitor := self._monitor):
             self._report(state)
             await sleep(TICK)
         busy_at = monotonic()
         while workers := [worker for worker in participants if isinstance(worker, Worker)]:
-            if state is State.WORKING and (problem := self._problem(workers)):
+            calls = [call for worker in self._workers for call in worker.calls()]
+            self._visibility = max(map(_visibility_of, calls), default=0)
+            monitor.tick()
+            is_blocked = monitor.blocked_for > BLOCKED_AFTER
+            if state is State.WORKING and (problem := self._problem(workers, monitor)):
                 log.warning("worker process %d %s; it will exit after its remaining jobs", os.getpid(), problem)
                 state = State.RETIRING
-            if state is State.WORKING or any(worker.has_live_jobs() for worker in workers):
+            if state is State.WORKING or not all(hangs(call) for worker in workers for call in worker.calls()):
                 busy_at = monotonic()
             for worker in workers:
-                worker.retiring = state is State.RETIRING
-                if worker.retiring and monotonic() - busy_at > 2 * SIGNALS_APART:
+                worker.paused = is_blocked or state is State.RETIRING
+                worker.resume()
+                if state is State.RETIRING and monotonic() - busy_at > 2 * SIGNALS_APART:
                     worker.stop()
             self._report(state)
+            if is_blocked:
+                await self._handle_blocked_loop(calls, monitor)
             await sleep(TICK)
         self._report(State.FINISHED)

@@ -6,7 +6,7 @@ import queue
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
-from contextvars import Context
+from contextvars import Context, ContextVar
 from functools import partial
 from typing import Any
 
@@ -23,6 +23,9 @@ from ._wire import leaves_of, text_of
 
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 RETURNED_AFTER_STOP = "job %s is not acknowledged, because its handler has seen job.stopped and may have returned early"
+
+# Set in async handlers. It is only an id, so that a context that outlives the call does not keep the jobs in memory.
+current_call_id: ContextVar[int] = ContextVar("fanfold_call")
 
 
 def _unwrapped(error: BaseException) -> BaseException:
@@ -41,6 +44,8 @@ class Call:
         self.ordinary_errors: set[Lease] = set()  # these jobs are only interrupted if the worker is shutting down
         self.jobs: dict[Job[Any], Lease] = {}
         self.task: asyncio.Task[None] | None = None
+        self.needs_loop = False  # it cannot continue while the program's loop is blocked
+        self.task_id = 0  # identifies the task after its cancellation too
         self.fatal: BaseException | None = None  # it ends the worker
         self._claim = threading.Lock()
 
@@ -142,6 +147,8 @@ async def _result_of(work: Awaitable[object]) -> object:
 
 async def _cancellable(call: Call, work: Awaitable[object]) -> object:
     call.task = asyncio.current_task()
+    call.task_id = id(call.task)
+    current_call_id.set(id(call))
     try:
         return await work
     finally:
@@ -191,6 +198,7 @@ class Handlers:
 
     def start(self, call: Call, running: int) -> None:
         if self._to_loop:
+            call.needs_loop = True
             self._to_loop.put(call)
             return
         if self._threads < running:
@@ -235,7 +243,10 @@ class Handlers:
     def _invoke_plain(self, call: Call, argument: object) -> object:
         result = self._handler(argument)
         if inspect.isawaitable(result):  # from a lambda or a decorator around an async function
-            return asyncio.run_coroutine_threadsafe(_outcome_of(call, result), self._shared_loop()).result()
+            call.needs_loop = True
+            outcome = asyncio.run_coroutine_threadsafe(_outcome_of(call, result), self._shared_loop()).result()
+            call.needs_loop = False
+            return outcome
         return result.result() if isinstance(result, Future) else result
 
     def _start_task(self, call: Call) -> None:

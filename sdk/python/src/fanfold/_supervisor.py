@@ -1,17 +1,22 @@
 """The parent of the worker processes. It holds no jobs, and never connects to a broker.
 
 Each child is a new interpreter that runs the parent's command line again, so children share no connection or lock.
-A child reports its state over a socket several times a second, as one byte.
+A child reports its state over a socket several times a second. The parent sends a byte to make it retire.
+Each child leads a session, so that the subprocesses of its tasks can be killed with it. A mere process group would
+be stopped when it reads from the terminal, as a debugger does.
 """
 
+import fcntl
+import math
 import os
 import secrets
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from enum import IntEnum
 
 from ._clock import monotonic
@@ -20,7 +25,10 @@ from ._signals import ECHO
 
 PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptor
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
+REPORT = struct.Struct("If")  # a child's state, and the longest visibility timeout of its running jobs or 0
 TICK = 0.1
+WARN_AFTER = 10.0  # how long too few children may be taking jobs before the parent logs it
+WARN_EVERY = 60.0
 RESTART_INTERVAL = 1.0  # the shortest time between two rounds of starts, so that crashes do not become a busy loop
 EXIT_WITHIN = 5.0  # how long a child that has finished may wait for its threads and exit handlers
 SETTLE_WITHIN = 15.0  # how long after the grace period a child may take to return its jobs
@@ -36,35 +44,81 @@ class State(IntEnum):
     REFUSED = 4  # like FINISHED, after an error that a replacement would get too, such as a wrong password
 
 
+def _kill_group_on_close(reader: int, group: int) -> None:
+    """Makes Linux kill a process group when a pipe's write end closes, which works even if the child is frozen.
+
+    Elsewhere, a child kills its group when its next report fails.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError):  # a sandbox may not support it
+            fcntl.fcntl(reader, fcntl.F_SETOWN, -group)
+            fcntl.fcntl(reader, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)
+
+
 class Child:
     def __init__(self, worker_id: str) -> None:
         self.state = State.STARTING
-        self._silent_for = 0.0  # counted in ticks, so that the time in which the parent is suspended is left out
+        # Times are counted in ticks, so that the time in which the parent is suspended is left out.
+        self.age = 0.0
+        self.silent_for = 0.0
+        self.frozen = False  # it has been silent for so long that all its leases have expired
+        self._visibility = 0.0
         self._killed = False
-        self._socket, theirs = socket.socketpair()
-        self._socket.setblocking(False)
-        with theirs:
+        with ExitStack() as ours, ExitStack() as theirs:
+            self._socket, peer = socket.socketpair()
+            ours.enter_context(self._socket)
+            theirs.enter_context(peer)
+            self._socket.setblocking(False)
+            reader, writer = os.pipe()
+            ours.callback(os.close, writer)
+            theirs.callback(os.close, reader)
             self.process = subprocess.Popen(
                 [sys.executable, *sys.orig_argv[1:]],
-                env={**os.environ, "FANFOLD_WORKER_ID": worker_id, PARENT_SOCKET: str(theirs.fileno())},
-                pass_fds=[theirs.fileno()],
+                env={**os.environ, "FANFOLD_WORKER_ID": worker_id, PARENT_SOCKET: str(peer.fileno())},
+                pass_fds=[peer.fileno(), reader],
+                start_new_session=True,
             )
+            _kill_group_on_close(reader, self.process.pid)
+            self._descriptors = ours.pop_all()
 
-    def poll(self, freeze_timeout: float) -> int | None:
+    def poll(self, freeze_timeout: float, start_time: float) -> int | None:
         """Reads the child's reports, kills it if it is unresponsive, and returns its exit status if it has one."""
         status = self.process.poll()  # first, so that the last report is not missed
-        self._silent_for += TICK
-        with suppress(BlockingIOError):
-            while reports := self._socket.recv(4096):
-                self.state = State(max(self.state, *reports))
-                self._silent_for = 0
+        self.age += TICK
+        self.silent_for += TICK
+        self._read_reports()
         if status is not None:
-            self._socket.close()
-        elif self.state >= State.FINISHED and self._silent_for > EXIT_WITHIN:
-            self.kill("has finished, but a thread or a task keeps it from exiting")
-        elif State.STARTING < self.state < State.FINISHED and self._silent_for > freeze_timeout:
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+            self._descriptors.close()
+        elif self.state >= State.FINISHED:
+            if self.silent_for > EXIT_WITHIN:
+                self.kill("has finished, but a thread or a task keeps it from exiting")
+        elif self.state is State.STARTING:
+            if self.age > start_time + freeze_timeout:
+                self.kill(f"is still importing the application after {self.age:.0f} seconds (--freeze-timeout)")
+        elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
+        elif not self.frozen and 0 < self._visibility < self.silent_for:
+            self.frozen = True
+            message = "worker process %d is frozen beyond its jobs' visibility timeout; a call may be holding the GIL"
+            log.warning(message, self.process.pid)
         return status
+
+    def _read_reports(self) -> None:
+        with suppress(BlockingIOError, ConnectionResetError):
+            while reports := self._socket.recv(512 * REPORT.size):
+                for state, visibility in REPORT.iter_unpack(reports):
+                    self.state = State(max(self.state, state))
+                    self._visibility = visibility
+                self.silent_for = 0
+                self.frozen = False
+
+    def retire(self) -> None:
+        self.state = State.RETIRING
+        with suppress(OSError):  # it has just exited
+            self._socket.send(b"r")
 
     def kill(self, reason: str) -> None:
         if not self._killed:
@@ -82,7 +136,9 @@ class Supervisor:
         self._worker_id = os.environ.get("FANFOLD_WORKER_ID") or secrets.token_hex(16)
         self._children: list[Child] = []
         self._signals: list[int] = []  # the loop handles them, so that none arrives while a child is half started
-        self._has_worked = False
+        self._start_time: float | None = None  # the duration of the slowest successful start
+        self._warn_at = math.inf
+        self._signalled_at: float | None = None
         self._start_at = 0.0
         self._stopped_at: float | None = None
         self._status = 0
@@ -93,7 +149,9 @@ class Supervisor:
             signal.signal(number, lambda received, _: self._signals.append(received))
         while self._stopped_at is None or self._children:
             if self._stopped_at is None:
+                self._remove_surplus()
                 self._start_missing()
+                self._warn_of_shortage()
             elif self._grace is not None and monotonic() > self._stopped_at + self._grace + SETTLE_WITHIN:
                 self._kill_all("is still running after the grace period")
             time.sleep(TICK)
@@ -107,20 +165,48 @@ class Supervisor:
 
     def _poll(self, child: Child) -> None:
         was_starting = child.state is State.STARTING
-        status = child.poll(self._freeze_timeout)
+        status = child.poll(self._freeze_timeout, self._start_time or math.inf)
         if was_starting and child.state > State.STARTING:
-            self._has_worked = True
+            self._start_time = max(self._start_time or 0, child.age)
             if self._stopped_at is not None:  # the application's own signal handler may have consumed the signal
                 child.process.terminate()
         if status is not None:
             self._children.remove(child)
             self._exited(child, status)
 
+    def _working(self) -> list[Child]:
+        return [child for child in self._children if child.state is State.WORKING and not child.frozen]
+
+    def _remove_surplus(self) -> None:
+        """Keeps the children that froze first, because their jobs may still succeed and be acknowledged late.
+
+        The others are probably running redeliveries of those jobs, and would leave no capacity for replacements.
+        """
+        frozen = [child for child in self._children if child.frozen]
+        frozen.sort(key=lambda child: child.silent_for, reverse=True)
+        for child in frozen[self._processes :]:
+            child.kill("is frozen, and so are too many others")
+        for child in self._working()[self._processes :]:
+            child.retire()
+
+    def _warn_of_shortage(self) -> None:
+        working = len(self._working())
+        if working >= self._processes or self._start_time is None:
+            self._warn_at = monotonic() + WARN_AFTER
+        elif monotonic() > self._warn_at:
+            self._warn_at = monotonic() + WARN_EVERY
+            if len(self._children) < 2 * self._processes or any(c.state is State.STARTING for c in self._children):
+                reason = "the others have not imported the application yet"
+            else:
+                reason = "no replacement can start until an old process has finished its jobs; raise --processes"
+            log.warning("only %d of %d worker processes are taking jobs: %s", working, self._processes, reason)
+
     def _start_missing(self) -> None:
-        """A retiring child is replaced at once, because its last job may be long. The total at most doubles."""
+        """A retiring or frozen child is replaced at once, because its job may be long. The total at most doubles."""
         if monotonic() < self._start_at:
             return
-        active = sum(child.state not in (State.RETIRING, State.FINISHED) for child in self._children)
+        responsive = [child for child in self._children if not child.frozen]
+        active = sum(child.state not in (State.RETIRING, State.FINISHED) for child in responsive)
         for _ in range(min(self._processes - active, 2 * self._processes - len(self._children))):
             self._start_at = monotonic() + RESTART_INTERVAL
             try:
@@ -132,30 +218,34 @@ class Supervisor:
 
     def _exited(self, child: Child, status: int) -> None:
         how = f"exited with status {status}" if status >= 0 else f"was killed by signal {-status}"
-        # A child that is starting holds no job, so a job cannot make the parent give up. It can exhaust the
-        # memory, however, and have the kernel kill such a child.
-        cannot_start = child.state is State.STARTING and (status >= 0 or not self._has_worked)
-        others_work = any(other.state is State.WORKING for other in self._children)
+        # Once the application has been imported, a failure to import it may be temporary.
+        cannot_start = self._start_time is None
         if self._stopped_at is not None:
             if status and child.state in (State.WORKING, State.RETIRING):
                 log.error("worker process %d %s during the shutdown", child.process.pid, how)
                 self._status = 1
-        elif child.state is State.REFUSED or (cannot_start and not others_work):
+        elif child.state is State.REFUSED or cannot_start:
             log.error("worker process %d cannot work, and %s; shutting down", child.process.pid, how)
             self._status = 1
-            self._forward(signal.SIGTERM)
+            self._shut_down(signal.SIGTERM)
         elif status or child.state is not State.FINISHED:
             log.warning("worker process %d %s; replacing it", child.process.pid, how)
 
     def _forward(self, number: int) -> None:
-        if number in (signal.SIGINT, signal.SIGTERM):
-            if self._stopped_at is not None:
-                if monotonic() - self._stopped_at > ECHO:
-                    self._kill_all("is still running at the second signal")
-                return
+        if number not in (signal.SIGINT, signal.SIGTERM):
+            for child in self._children:
+                if child.state > State.STARTING:  # SIGUSR1 kills until it has a handler
+                    child.process.send_signal(number)
+        elif self._signalled_at is None:
+            self._signalled_at = monotonic()
+            self._shut_down(number)
+        elif monotonic() - self._signalled_at > ECHO:
+            self._kill_all("is still running at the second signal")
+
+    def _shut_down(self, number: int) -> None:
+        if self._stopped_at is None:
             self._stopped_at = monotonic()
-        for child in self._children:
-            if child.state > State.STARTING or self._stopped_at is not None:  # SIGUSR1 kills until it has a handler
+            for child in self._children:
                 child.process.send_signal(number)
 
     def _kill_all(self, reason: str) -> None:

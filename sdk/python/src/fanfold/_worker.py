@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Sequence
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from . import _background
 from ._background import Mailbox, spawn, until
@@ -34,6 +34,19 @@ HANGS_AFTER = 5.0  # a worker process is replaced if one handler continues for t
 current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", default=None)  # is set in handlers
 
 
+class Observer(Protocol):
+    """The supervised process in which a worker runs."""
+
+    def attach(self, worker: "Worker") -> None:
+        """Is called on the program's loop, before the worker starts."""
+
+    def before_call(self, call: Call) -> None:
+        """Is called in the library's thread, before the handler can freeze the process."""
+
+
+observer: ContextVar[Observer | None] = ContextVar("fanfold_observer", default=None)  # set by the worker command
+
+
 def _count(name: str, value: int, most: int) -> int:
     if isinstance(value, int) and 1 <= value <= most:
         return value
@@ -47,6 +60,10 @@ def _ignores_stop(lease: Lease) -> bool:
 def _hangs(lease: Lease) -> bool:
     patience = LATE_ACK_WITHIN if lease.may_ack_late else HANGS_AFTER
     return lease.given_up is not None and monotonic() - lease.stopped_at > patience
+
+
+def hangs(call: Call) -> bool:
+    return all(_hangs(lease) for lease in call.leases)
 
 
 def _may_be_lost(lease: Lease) -> bool:
@@ -92,7 +109,7 @@ class Worker:
         self.failure: BaseException | None = None  # what subscribe raises
         self.in_main_thread = threading.current_thread() is threading.main_thread()
         self.marked_ended_at = -math.inf
-        self.retiring = False  # its process is being replaced, so it starts no more jobs
+        self.paused = False  # its process is blocked or is being replaced, so it starts no jobs
         self._transport = transport
         self._topic = topic
         self._concurrency = _count("concurrency", concurrency, 100_000)
@@ -121,6 +138,9 @@ class Worker:
         context = copy_context() if is_async(handler) else Context()
         context.run(current_worker.set, self)
         self._handlers = Handlers(handler, batch_size is not None, decode, middleware, loop, context, ended.put)
+        self._observer = observer.get() if loop else None
+        if self._observer:
+            self._observer.attach(self)
 
     def stop(self, at_once: bool = False) -> None:
         self._stopping = True
@@ -133,12 +153,8 @@ class Worker:
     def is_busy(self) -> bool:
         return not all(_ignores_stop(lease) for call in self._running for lease in call.leases)
 
-    def hanging_jobs(self) -> list[str]:
-        return [lease.name for call in self._running for lease in call.leases if _hangs(lease)]
-
-    def has_live_jobs(self) -> bool:
-        """Whether a handler is running that does not hang."""
-        return not all(_hangs(lease) for call in self._running for lease in call.leases)
+    def calls(self) -> set[Call]:
+        return self._running
 
     def has_unconfirmed_results(self) -> bool:
         return any(lease.verdict for lease in self._leases.held)
@@ -197,7 +213,7 @@ class Worker:
         return all(call.stopped for call in self._running)
 
     def _fail_if_stuck(self) -> None:
-        if self.retiring or len(self._running) < self._concurrency or not self._all_stopped():
+        if self.paused or len(self._running) < self._concurrency or not self._all_stopped():
             self._useful_at = monotonic()
             return
         may_succeed = any(lease.may_ack_late for call in self._running for lease in call.leases)
@@ -256,7 +272,7 @@ class Worker:
                 await until(lambda: self._stopping or not self._leases.has_failure_backlog(), FIRST_ANSWER)
 
     def _free_handlers(self) -> int:
-        return 0 if self.retiring or is_isolating() else self._concurrency - len(self._running) - self._waiting
+        return 0 if self.paused or is_isolating() else self._concurrency - len(self._running) - self._waiting
 
     async def _wait_for_last_attempt(self) -> None:
         self._last_attempt_given_back = False
@@ -450,6 +466,8 @@ class Worker:
             log.warning("the pause for job %s %s; it continues beside other jobs", lease.name, why)
 
     def _launch(self, call: Call) -> None:
+        if self._observer:
+            self._observer.before_call(call)
         self._running.add(call)
         for lease in call.leases:
             lease.batched = len(call.leases) > 1

@@ -258,6 +258,8 @@ func (g *Group) cover(ctx context.Context, r *raft.Raft, s *store, start, settle
 		}
 		return fmt.Errorf("snapshot: %w", err)
 	}
+	s.truncateMu.Lock()
+	defer s.truncateMu.Unlock()
 	if upTo := covered(s.log, start, g.snapshotIndex.Load()); upTo > s.log.StartOffset() {
 		if _, err := s.log.DropBefore(upTo); err != nil {
 			err = fmt.Errorf("drop segments below offset %d: %w", upTo, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/lock"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -27,6 +28,11 @@ type store struct {
 	due    atomic.Uint64 // newest stored index that raft will pass to its FSM
 
 	last atomic.Pointer[log.EntryInfo] // see entryAt
+
+	// truncateMu prevents a truncation between choosing a segment boundary and removing the
+	// entries before it. The boundary is an offset, and after a truncation a new segment can start
+	// at the same offset with a later index, so entries above the snapshot would be removed.
+	truncateMu lock.Mutex
 
 	// The rest is used by raft's main goroutine only.
 	entries []log.Entry // reused for each call
@@ -451,6 +457,8 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 	if hi < last || lo <= s.g.snapshotIndex.Load() {
 		return nil
 	}
+	s.truncateMu.Lock()
+	defer s.truncateMu.Unlock()
 	if err := s.log.Truncate(lo); err != nil {
 		s.end(fmt.Errorf("truncate from entry %d: %w", lo, err))
 	}

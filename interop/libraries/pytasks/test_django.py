@@ -33,7 +33,7 @@ TASKS = {"default": {"BACKEND": "fanfold.django.Backend", "QUEUES": ["default", 
 """
 
 TASKS = """
-import asyncio, sys, time
+import asyncio, functools, sys, time
 from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 from django.dispatch import receiver
@@ -89,6 +89,15 @@ def query(leak=False):
 @task
 async def query_async():
     await sync_to_async(query.func)()
+
+@task
+@lambda function: functools.wraps(function)(lambda: function())
+async def wrapped():
+    return "ran"
+
+@task
+def generator():
+    yield
 
 def undecorated():
     note("forbidden")
@@ -149,6 +158,13 @@ class Running(Project):
         retried = [*started, ["READY", 1, None, "ValueError"], ["RUNNING", 2, None]]
         endings = [[*retried, ["SUCCESSFUL", 2, [1, 2]]], [*retried, ["FAILED", 2, None, "ValueError"]]]
         self.assertEqual(list(states.values()), [*endings, *endings, [*started, ["FAILED", 1, None, "Reject"]]])
+
+    def test_a_task_succeeds_only_if_its_body_has_run(self):
+        self.shell("wrapped.enqueue()", "generator.enqueue()")
+        self.worker()
+        states = [event["state"] for event in self.events("signal", 8)]
+        self.assertIn(["SUCCESSFUL", 1, "ran"], states)
+        self.assertIn(["FAILED", 2, None, "TypeError"], states)
 
     def test_only_the_last_attempt_of_an_existing_queue_is_reported_as_failed(self):
         self.client.declare("default", max_deliveries=3, backoff=0.01, priorities=True)

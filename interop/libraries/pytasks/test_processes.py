@@ -317,6 +317,21 @@ class Retiring(Processes):
         self.broker.await_success("other")
         self.stop(worker)
 
+    def test_a_hanging_job_does_not_hold_other_jobs_forever(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=1)
+        self.enqueue("hold", "other")
+        self.worker("--freeze-timeout 5s")
+        [waiting] = self.events("hold")
+        self.enqueue("hold", gate="never")
+        self.await_end_of(waiting)
+        self.write("gate")
+        self.broker.await_success("other")
+
+    def test_the_log_survives_the_logging_configuration(self):
+        self.write("app.py", APPLICATION + "import logging.config; logging.config.dictConfig({'version': 1})")
+        self.worker()
+        self.await_log("has started")
+
 
 class Freezing(Processes):
     def replaced(self, task, event, flags=""):

@@ -44,11 +44,13 @@ def _postpone_extensions(call: Call, seconds: float) -> None:
 
 
 class WorkerProcess:
-    def __init__(self, descriptor: int, max_memory: float) -> None:
+    def __init__(self, descriptor: int, max_memory: float, freeze_timeout: float) -> None:
         self._parent = socket.socket(fileno=descriptor)
         self._parent.set_inheritable(False)
         self._parent.setblocking(False)
         self._max_memory = max_memory
+        self._freeze_timeout = freeze_timeout
+        self._interrupt_at = monotonic() + freeze_timeout
         self._workers: list[Worker] = []  # includes those that have ended, whose handlers may still run
         self._monitor: LoopMonitor | None = None
         self._visibility = 0.0  # the longest visibility timeout of the running jobs
@@ -134,6 +136,16 @@ class WorkerProcess:
             await until(lambda: not any(worker.has_unconfirmed_results() for worker in participants), CONFIRM_WITHIN)
             os._exit(1)
 
+    def _limit_hang(self, workers: list[Worker], calls: list[Call]) -> None:
+        """The other jobs cannot finish if they wait for a lock that a hanging job holds."""
+        if not any(map(hangs, calls)):
+            self._interrupt_at = monotonic() + self._freeze_timeout
+        elif monotonic() > self._interrupt_at:
+            self._interrupt_at = math.inf
+            log.warning("worker process %d interrupts its jobs, because one has hung for --freeze-timeout", os.getpid())
+            for worker in workers:
+                worker.stop(at_once=True)
+
     async def _watch(self) -> None:
         """Runs in the library's thread, so it works even if an async task blocks the main thread.
 
@@ -160,6 +172,7 @@ class WorkerProcess:
                 worker.resume()
                 if state is State.RETIRING and monotonic() - busy_at > 2 * SIGNALS_APART:
                     worker.stop()
+            self._limit_hang(workers, calls)
             self._report(state)
             if is_blocked:
                 await self._handle_blocked_loop(calls, monitor)

@@ -57,11 +57,12 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
         type=partial(_quantity, SECONDS, 1, "a duration of at least 1s, such as 10m"),
         default=600,
         metavar="TIME",
-        help="kill a process that is unresponsive for this long, as when a call holds the GIL (default: 10m)",
+        help="end a process that is unresponsive or has a hanging task for this long (default: 10m)",
     )
 
 
 def _log_unless_configured() -> None:
+    log.disabled = False  # by default, dictConfig disables all existing loggers
     if not log.hasHandlers():
         logging.basicConfig(format="%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s")
         log.setLevel(log.level or logging.INFO)
@@ -82,7 +83,7 @@ def run_worker(options: argparse.Namespace, load: Callable[[], Callable[[], None
     if descriptor is None:
         _log_unless_configured()
         return Supervisor(options.processes, options.grace, options.freeze_timeout).run()
-    process = WorkerProcess(int(descriptor), options.max_memory)
+    process = WorkerProcess(int(descriptor), options.max_memory, options.freeze_timeout)
     work = load()
     _log_unless_configured()
     return process.run(work)

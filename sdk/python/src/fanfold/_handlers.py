@@ -28,6 +28,10 @@ RETURNED_AFTER_STOP = "job %s is not acknowledged, because its handler has seen 
 current_call_id: ContextVar[int] = ContextVar("fanfold_call")
 
 
+def is_unstarted(result: object) -> bool:
+    return inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result)
+
+
 def _unwrapped(error: BaseException) -> BaseException:
     """A TaskGroup wraps the exceptions with which a handler chooses a verdict."""
     leaves = leaves_of(error)
@@ -121,7 +125,7 @@ class Call:
         """Finds mistakes that would fail each job of the queue."""
         if result is None or isinstance(result, BaseException):
             return None
-        if inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result):
+        if is_unstarted(result):
             return "the handler has returned work that has not run; is there a yield, or a missing await?"
         if isinstance(result, type) and issubclass(result, BaseException):
             return f"the handler has returned the class {result.__name__}; raise it instead"

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import os
 import socket
 import traceback
+from collections.abc import Awaitable
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-from asgiref.sync import ThreadSensitiveContext, iscoroutinefunction, sync_to_async
+from asgiref.sync import ThreadSensitiveContext, async_to_sync, iscoroutinefunction, sync_to_async
 from django.core.cache import caches
 from django.db import close_old_connections, connections, reset_queries
 from django.tasks import TaskContext, TaskResult, TaskResultStatus
@@ -20,6 +22,7 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 from django.utils.json import normalize_json
 
+from .._handlers import is_unstarted
 from .._job import Job, choice_of
 from .._log import log
 from .._tasks import InvalidArguments, UnknownTask, running_job, task_name_of
@@ -79,6 +82,10 @@ def _release_connections(keep: bool) -> None:
     caches.close_all()
 
 
+async def _await(awaitable: Awaitable[object]) -> object:
+    return await awaitable
+
+
 class _Attempt:
     """Signals use send_robust, so that an error in a receiver cannot repeat a task that has succeeded."""
 
@@ -92,7 +99,10 @@ class _Attempt:
     def run(self) -> None:
         try:
             self._started()
-            self._succeeded(self._result.task.call(*self._args, **self._result.kwargs))
+            value = self._result.task.call(*self._args, **self._result.kwargs)
+            if inspect.isawaitable(value):  # from a plain decorator around an async function
+                value = async_to_sync(_await)(value)
+            self._succeeded(value)
         except BaseException as error:
             self._failed(error)  # inside the except block, where Django's receiver finds the traceback
             raise
@@ -117,6 +127,8 @@ class _Attempt:
         task_started.send_robust(self._sender, task_result=self._result)
 
     def _succeeded(self, value: object) -> None:
+        if is_unstarted(value):
+            raise TypeError("the task has returned work that has not run; is there a yield, or a missing await?")
         lease = self._job._lease
         if lease.given_up and not lease.may_ack_late:  # the job was stopped, so this return is no acknowledgement
             raise lease.given_up

@@ -75,7 +75,9 @@ func (f *failures) persist(now time.Time) bool {
 func (f *failures) verdict(topic string, s *Sample) *queuewire.Trouble {
 	sum, _ := f.recent(s.At)
 	heldUp := f.retrying
-	if f.retrying > 0 && s.Ready+s.Locked == 0 && sum.failed == sum.ended { // a few failed jobs can block a whole ordered queue
+	halted := s.Ready+s.Locked == 0 || !f.since.IsZero() // a running retry is no recovery
+
+	if f.retrying > 0 && halted && sum.failed == sum.ended { // a few failed jobs can block a whole ordered queue
 		heldUp += float64(s.Blocked)
 	}
 	var reason string

@@ -47,3 +47,30 @@ func TestWhenAQueueIsReportedAsFailing(t *testing.T) {
 		}
 	}
 }
+
+func TestQueueRemainsFailingAfterAPauseAndDuringARetry(t *testing.T) {
+	var tracker Tracker
+	now := epoch
+	read := func(l LeaderReading) (a Advice) {
+		for range 100 {
+			now = now.Add(readEvery * time.Second)
+			a = tracker.Add(Sample{At: now, Consumers: 1, Queues: []QueueReading{{Leaders: []LeaderReading{l}}}})
+		}
+		return a
+	}
+	var l LeaderReading
+	l.Done, l.Ended = 100_000, 100_000
+	read(l)
+	l.Ended += 3
+	l.Failed, l.Retrying, l.Blocked = 3, 3, 500
+	read(l)
+	now = now.Add(readEvery * time.Second)
+	tracker.Add(Sample{At: now, Consumers: 1, Paused: true})
+	if len(read(l).Failing) == 0 {
+		t.Error("the pause has ended the report")
+	}
+	l.Retrying, l.Locked = 2, 1
+	if len(read(l).Failing) == 0 {
+		t.Error("the retry has ended the report")
+	}
+}

@@ -37,7 +37,12 @@ func (t *Tracker) checkQueues(s *Sample) {
 	}
 	before := h.queues
 	h.queues = make(map[string]*queueWatch, len(s.Queues))
-	for i := range s.Queues { // paused queues are not among them
+	if len(s.Queues) == 0 || s.Queues[0].OthersUnread { // a paused queue has no reading, but its failed jobs remain
+		for topic, w := range before {
+			h.queues[topic] = &queueWatch{meter: w.meter, failures: w.failures}
+		}
+	}
+	for i := range s.Queues {
 		q := &s.Queues[i]
 		w := before[q.Topic]
 		if w == nil {

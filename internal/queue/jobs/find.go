@@ -75,7 +75,7 @@ func (s *Selection) matches(ctx context.Context, j *Job) (selected, unsure bool)
 	if j.Letter != nil {
 		failure = j.Letter.reason
 	}
-	hasReason := s.Reason == "" || strings.Contains(strings.ToLower(failure+"\n"+j.detail), strings.ToLower(s.Reason))
+	hasReason := s.Reason == "" || strings.Contains(strings.ToLower(failure+"\n"+j.errorDetail()), strings.ToLower(s.Reason))
 	if hasReason && s.passesFilter(ctx, j) {
 		return s.Match == nil || s.Match(j), false
 	}

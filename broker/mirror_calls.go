@@ -65,6 +65,7 @@ func (m *mirrorCall) list(a *mirrorwire.Answer) {
 	image := m.gate.srv.node.Image()
 	a.KeepsExports = mirrorplan.KeepsExports(image)
 	a.KeepsAncestry = mirrorplan.KeepsAncestry(image)
+	a.ReplacesJobs = mirrorplan.ReplacesJobs(image)
 	bytes := 0
 	for key, d := range image.Definitions(mirrorwire.StatePrefix + m.List.Topic) {
 		name := strings.TrimPrefix(key, mirrorwire.StatePrefix)

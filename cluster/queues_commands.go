@@ -144,14 +144,14 @@ func (c *CreateQueue) validate(i *Image) error {
 	return i.groupConfigsError(c.Queue.Configs)
 }
 
-// replacementLevel is the feature level from which a queue can replace waiting jobs. Release 0.6 does not know the config.
-const replacementLevel = 14
+// ReplacementLevel is the feature level from which a queue can replace waiting jobs. Release 0.6 does not know the config.
+const ReplacementLevel = 14
 
 // groupConfigsError returns why a group or queue cannot have these configs, or nil.
 func (i *Image) groupConfigsError(own map[string]string) error {
-	if _, set := own[setting.ReplaceWaiting]; set && i.FeatureLevel() < replacementLevel {
+	if _, set := own[setting.ReplaceWaiting]; set && i.FeatureLevel() < ReplacementLevel {
 		return protocol.Errorf(kerr.PolicyViolation, "replacing waiting jobs needs feature level %d, and the cluster is at %d: upgrade all nodes, and finalize the upgrade if it is held",
-			replacementLevel, i.FeatureLevel())
+			ReplacementLevel, i.FeatureLevel())
 	}
 	return invalidConfig(configs.ValidateGroup(own))
 }

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -56,6 +55,26 @@ func TestMirrorOfAQueueWithTheLastRelease(t *testing.T) {
 	}
 }
 
+func TestMirrorReportsAQueueThatAnOldTargetWouldRefuse(t *testing.T) {
+	longtest.FromCI(t, "it builds the last release")
+	source, target := newServer(t), newServerOf(t, proctest.LastRelease)
+	source.start()
+	target.start()
+	succeed(t, "", "queue", "create", "index", "--replace-waiting", "10m", "--brokers", source.address)
+	mirrorUntilTestEnds(t, source, target)
+	await(t, "the status has the problem", func() bool {
+		return strings.Contains(fanfold(t, "", "mirror", "status", "--brokers", target.address).stdout, "replaces waiting jobs")
+	})
+}
+
+func mirrorUntilTestEnds(t *testing.T, source, target *server) {
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		runFor(t, t.Context(), []string{"mirror", "run", "--from", source.address, "--brokers", target.address}, strings.NewReader(""), io.Discard, io.Discard)
+	})
+}
+
 // checkMirroredQueue mirrors and promotes a queue with an open job between two finished ones. repeated is how many
 // finished jobs must run again at the target.
 func checkMirroredQueue(t *testing.T, source, target *server, repeated int64) {
@@ -65,13 +84,7 @@ func checkMirroredQueue(t *testing.T, source, target *server, repeated int64) {
 		succeed(t, "", "job", "cancel", job, "--brokers", source.address)
 	}
 
-	ctx, stop := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer stop()
-	running.Go(func() {
-		runFor(t, ctx, []string{"mirror", "run", "--from", source.address, "--brokers", target.address}, strings.NewReader(""), io.Discard, io.Discard)
-	})
+	mirrorUntilTestEnds(t, source, target)
 	await(t, "both topics are in sync", func() bool {
 		return strings.Count(fanfold(t, "", "mirror", "status", "--brokers", target.address).stdout, "in sync") == 2
 	})

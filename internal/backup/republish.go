@@ -169,9 +169,12 @@ func (p *Republish) createQueue(ctx context.Context, c *admin.Client, out *Repub
 		spec.Replicas = int32(out.TopicReplicas)
 	}
 	maps.Copy(spec.Configs, catalog.Layers(p.from.image, queuewire.Queue(p.queue.QueueKey)).Own(p.queue.Configs)) // a policy's values are not the queue's
+	if setting.OrdersByKey(func(name string) string { return spec.Configs[name] }) { // replacement implies it, and is left out
+		spec.Configs[setting.Order] = "key"
+	}
 	for _, name := range []string{
 		setting.TTL, setting.TTLHeaders, setting.OnExpiry, setting.MaxJobs, setting.MaxBytes, setting.Overflow,
-		setting.Paused, setting.DeadLetters, setting.DeadLettersTo,
+		setting.ReplaceWaiting, setting.Paused, setting.DeadLetters, setting.DeadLettersTo,
 	} {
 		if value, ok := spec.Configs[name]; ok && value != "false" {
 			out.LeftOut[name] = value

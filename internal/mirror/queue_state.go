@@ -45,6 +45,8 @@ type queueCopy struct {
 	// nextID is the position from which to continue reading deduplication ids.
 	nextID mirrorwire.ReadIDs
 	idsErr error
+	// hasReplaced is true once a stored report has shown replacement, which may have ended while the mirror was stopped.
+	hasReplaced bool
 }
 
 // stateCopy is the state of a queue in one partition.
@@ -151,6 +153,7 @@ func (s *stateRound) collect(f *topicSet) {
 			q := cmp.Or(s.syncer.copies[id], &queueCopy{Queue: admin.Queue{Topic: name, Group: report.Group}})
 			q.mirror = mirror
 			q.report = report
+			q.hasReplaced = q.hasReplaced || slices.ContainsFunc(mirror.Progress.Queues, replacesJobs)
 			_, q.delays = movedQueue{q.Queue, *report}.delays()
 			q.addPartitions()
 			known[id] = q

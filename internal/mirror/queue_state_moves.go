@@ -25,7 +25,7 @@ func (s *stateRound) endsOfMoves(q *queueCopy) (map[topicPartition]int64, error)
 	}
 	ends := s.endsOfUnlistedMoves(q)
 	for _, p := range q.partitions {
-		if p.source.replaces && p.err == nil { // a replaced job lives on in a later record of its partition
+		if (p.source.replaces || q.hasReplaced) && p.err == nil { // a replaced job lives on in a later record of its partition
 			ends[topicPartition{q.Topic, p.number}] = s.sourceEnds[q.Topic].of(int(p.number))
 		}
 	}

@@ -39,6 +39,17 @@ type queueConfigs struct {
 	due time.Time
 }
 
+func replacesJobs(q mirrorwire.Queue) bool {
+	_, set := q.Configs[setting.ReplaceWaiting]
+	return set
+}
+
+// refusesReplacement reports whether the cluster is known to be too old for queues that replace waiting jobs.
+func (c *cluster) refusesReplacement(ctx context.Context) bool {
+	a, err := c.CallMirrors(ctx, mirrorwire.Call{List: &mirrorwire.List{Topic: "/"}}) // no topic has this name
+	return err == nil && !a.ReplacesJobs
+}
+
 // findQueues adds the queues of some share groups of the source.
 func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.ListedGroup) {
 	var ends map[string]topicOffsets

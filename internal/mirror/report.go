@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -74,6 +75,7 @@ func (m *Mirror) report(ctx context.Context) {
 	}
 	left := m.rejectedTopics(f)
 	stale := m.staleExport.Load()
+	refusesReplacement := sync.OnceValue(func() bool { return m.target.refusesReplacement(ctx) })
 	known := map[mirrorwire.ID]*reported{}
 	var reports []mirrorwire.Report
 	var lag int64
@@ -89,6 +91,9 @@ func (m *Mirror) report(ctx context.Context) {
 		if stale != nil && !state.Promoted() && m.source.failure.Load() == nil { // this affects all topics, so report it only once
 			r.Progress.Problems = append(r.Progress.Problems, *stale)
 			stale = nil
+		}
+		if slices.ContainsFunc(r.Progress.Queues, replacesJobs) && refusesReplacement() {
+			r.Progress.Problems = append(r.Progress.Problems, "its queue replaces waiting jobs, so it cannot be promoted until this cluster's upgrade is finalized")
 		}
 		lag += r.Progress.Lag
 		for _, text := range last.changeMessages(state, r.Progress) {

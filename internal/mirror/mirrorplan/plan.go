@@ -30,6 +30,11 @@ func Find(image *cluster.Image, t *cluster.Topic) (m mirrorwire.Mirror, found bo
 	return mirrorwire.Mirror{Topic: t.Name, ID: t.ID, Partitions: len(t.Partitions), State: state}, found
 }
 
+// ReplacesJobs reports whether a cluster may have queues that replace waiting jobs.
+func ReplacesJobs(image *cluster.Image) bool {
+	return image.FeatureLevel() >= cluster.ReplacementLevel
+}
+
 // KeepsAncestry reports whether a cluster may store the ancestry of a mirror's source.
 func KeepsAncestry(image *cluster.Image) bool {
 	return image.FeatureLevel() >= mirrorwire.AncestryLevel

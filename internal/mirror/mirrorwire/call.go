@@ -106,6 +106,8 @@ type Answer struct {
 	Export       *ExportPart `json:"export,omitempty"`
 	// KeepsAncestry says that the cluster has reached AncestryLevel.
 	KeepsAncestry bool `json:"keeps_ancestry,omitempty"`
+	// ReplacesJobs says that the cluster accepts queues that replace waiting jobs.
+	ReplacesJobs bool `json:"replaces_jobs,omitempty"`
 }
 
 // Mirror is a topic with its state, or why a call has failed for it.

@@ -99,6 +99,7 @@ func (p *Partition) seeUpdate(u Update) {
 	w, known := p.waitingKeys[key]
 	if known && w.check == u.Check && u.Offset > w.newest && u.overtakes(w.keptDue) && p.isNew(w.kept) {
 		p.replace(key, w.kept)
+		w.since = min(w.since, u.Published-p.cfg.ReplaceFor.Milliseconds()) // the key is still overdue
 	}
 	switch {
 	case !known || w.check != u.Check || !p.isNew(w.newest):

@@ -186,6 +186,24 @@ func TestDebouncedKeyRunsDespiteSteadyUpdates(t *testing.T) {
 	}
 }
 
+func TestDebouncedKeyRunsDespiteVaryingDelays(t *testing.T) {
+	u := newUpdates()
+	random := rand.New(rand.NewPCG(1, 1))
+	const step, longestDelay = 10 * time.Second, 6 * time.Minute
+	lastRun := u.now
+	for range 2000 {
+		u.delay = longestDelay - time.Duration(random.IntN(5))*time.Minute
+		u.publish(1)
+		if len(u.drain()) > 0 {
+			lastRun = u.now
+		}
+		if waited := u.now.Sub(lastRun); waited > testReplaceFor+longestDelay+step {
+			t.Fatalf("the key has waited for %s", waited)
+		}
+		u.now = u.now.Add(step)
+	}
+}
+
 func TestNewestJobDoesNotWaitForTheWriteOfItsReplacement(t *testing.T) {
 	u := newUpdates()
 	u.publish(1)

@@ -29,7 +29,7 @@ type flowMeter struct {
 
 func (m *flowMeter) add(c *share.Counters) {
 	m.delivered += c.Delivered - c.Returned
-	m.removed += c.Expired + c.Overflowed + c.Replaced
+	m.removed += c.Expired + c.Overflowed // a replaced record has a successor, which waits instead
 }
 
 func (m *flowMeter) addFailure(err error) {

@@ -141,6 +141,22 @@ func TestPausedQueueComesBackByItsOwnName(t *testing.T) {
 	})
 }
 
+func TestRestoredJobsDoNotReplaceEachOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := startForBackup(t, 1, nil)
+		r.Call(http.MethodPut, "queues/jobs", `{"partitions":1,"replace_waiting":"10m"}`)
+		r.Call(http.MethodPost, "topics/jobs/messages?key=k", "started")
+		r.Call(http.MethodPost, "queues/jobs/take?wait=5s", "")
+		r.Call(http.MethodPost, "topics/jobs/messages?key=k", "waiting")
+		r.Republish(r.BackUp(newStore()), admin.Queue{Topic: "jobs", Group: "jobs"}, "again")
+		taken := r.Call(http.MethodPost, "queues/again/take?max=2&wait=5s", "").Messages
+		if len(taken) != 1 || taken[0].Offset != 0 {
+			t.Errorf("took %+v, want only the first job of the key", taken)
+		}
+	})
+}
+
 func TestTopicComesBackCompressedAndNotCompacted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

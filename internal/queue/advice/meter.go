@@ -46,6 +46,7 @@ type LeaderReading struct {
 	// Totals since the node started.
 	Done, Failed, Ended int64
 	TimedOut            int64 `json:",omitzero"` // the part of Failed whose locks ran out
+	Replaced            int64 `json:",omitzero"` // by a newer record with their key
 	Work                Work
 
 	Ready, Locked, Delayed int64
@@ -244,6 +245,7 @@ func (m *Meter) readLeaders(r *Reading, s *Sample) {
 		if !known || l.restartedSince(&last) {
 			continue
 		}
+		s.Came -= max(0, l.Replaced-last.Replaced) // a replacement adds no work
 		s.Done += l.Done - last.Done
 		s.Failed += l.Failed - last.Failed
 		s.TimedOut += max(0, l.TimedOut-last.TimedOut)

@@ -139,3 +139,16 @@ func TestLeadersChange(t *testing.T) {
 		t.Errorf("after a reading without numbers: %+v", s)
 	}
 }
+
+func TestReplacedRecordsAreNoArrivals(t *testing.T) {
+	var m Meter
+	m.Read(&Reading{At: epoch, Partitions: []PartitionReading{{Committed: -1}}, Leaders: []LeaderReading{{}}})
+	s := m.Read(&Reading{
+		At:         epoch.Add(seconds(5)),
+		Partitions: []PartitionReading{{End: 1000, Committed: -1}},
+		Leaders:    []LeaderReading{{Ready: 3, Replaced: 997}},
+	})
+	if s.Came != 3 {
+		t.Errorf("%d records have arrived, want 3", s.Came)
+	}
+}

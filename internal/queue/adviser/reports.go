@@ -61,6 +61,7 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 		r := queueReport{Group: []byte(q.Group), Topic: q.Topic[:], Flows: stats.Flows, LeaderReading: advice.LeaderReading{
 			Node: a.node.NodeID(), Done: stats.Accepted + stats.Rejected, Failed: stats.Released + stats.Rejected + stats.TimedOut + stats.Overran,
 			TimedOut: stats.TimedOut,
+			Replaced: stats.Replaced,
 			Ended:    stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut + stats.Overran + stats.Snoozes,
 			Work:     advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
 			Ready:    stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest,
@@ -192,6 +193,7 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	sum.Done += l.Done
 	sum.Failed += l.Failed
 	sum.TimedOut += l.TimedOut
+	sum.Replaced += l.Replaced
 	sum.Ended += l.Ended
 	for i, n := range l.Work.Records {
 		sum.Work.Records[i] += n

@@ -49,6 +49,9 @@ func (c Change) Surprises() (notes []string) {
 	if asked[Fair]+asked[ReplaceWaiting] != "" && replaces && c.value(Fair) == "true" {
 		notes = append(notes, "fairness and replacement use the same key; if the key names a tenant, that tenant's jobs replace each other")
 	}
+	if asked[DedupWindow]+asked[ReplaceWaiting] != "" && replaces && deduplicates {
+		notes = append(notes, "a duplicate is dropped even if its original was replaced, so give each update its own id")
+	}
 	if asked[Order] == "none" && replaces {
 		notes = append(notes, "order by key stays on, because the queue replaces waiting jobs")
 	}

@@ -33,7 +33,7 @@ TASKS = {"default": {"BACKEND": "fanfold.django.Backend", "QUEUES": ["default", 
 """
 
 TASKS = """
-import asyncio, functools, sys, time
+import asyncio, functools, sys, threading, time
 from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 from django.dispatch import receiver
@@ -93,6 +93,7 @@ async def query_async():
 @task
 @lambda function: functools.wraps(function)(lambda: function())
 async def wrapped():
+    assert threading.current_thread() is threading.main_thread()  # where all async tasks share one loop
     return "ran"
 
 @task

@@ -373,11 +373,16 @@ class Freezing(Processes):
         self.worker()
         self.events("bystander")
         self.enqueue("block_loop")
-        self.events("bystander", 2)
+        self.await_log("blocks the event loop")
+        self.write("gate")
         self.write("unblock")
         self.broker.await_success("q")
-        [blocked] = self.events("block")
-        self.await_end_of(blocked)
+        self.broker.await_success("other")
+        self.assertEqual([len(self.events(name)) for name in ("block", "bystander", "import")], [1, 1, 1])
+
+    def test_a_task_blocks_the_event_loop_without_a_maximum_running_time(self):
+        self.client.declare("q", visibility=3600)
+        self.replaced("block_loop", "block", "--freeze-timeout 5s")
 
     def test_the_child_that_froze_first_may_recover(self):
         self.client.declare("q", visibility=2)

@@ -82,7 +82,7 @@ class WorkerProcess:
             self._report(State.FINISHED)
 
     def attach(self, worker: Worker) -> None:
-        self._monitor = self._monitor or LoopMonitor()
+        self._monitor = self._monitor or LoopMonitor(self._freeze_timeout)
         self._workers.append(worker)
 
     def before_call(self, call: Call) -> None:
@@ -108,7 +108,7 @@ class WorkerProcess:
                 return f"has lost a subscription ({text_of(worker.failure)})"
             if call := next(filter(hangs, worker.calls()), None):
                 return f"is still running job {call.leases[0].name}, which was told to stop"
-        if monitor.blocked_for > HANGS_AFTER:
+        if monitor.blocked_for > self._freeze_timeout:
             return "has an async task that blocks the event loop"
         if monitor.has_hanging_thread():
             return "is still running a cancelled call of asyncio.to_thread or run_in_executor"
@@ -118,22 +118,26 @@ class WorkerProcess:
         return self._memory_problem()
 
     async def _handle_blocked_loop(self, calls: list[Call], monitor: LoopMonitor) -> None:
-        """Treats the jobs that wait for the loop as if their process had crashed, which costs them no attempt.
+        """Once the blocking job must stop, treats the jobs that wait for the loop as if their process had crashed.
 
-        After their maximum running time, an extension or a nack would make the broker count a timeout against them.
+        That costs them no attempt. After their maximum running time, an extension or a nack would count as a timeout.
         """
         on_loop = [call for call in calls if call.needs_loop]
         suspects = monitor.suspects(on_loop)
         waiting = set(on_loop).difference(suspects)
-        for call in waiting:
-            _postpone_extensions(call, 3 * TICK)
-        is_hopeless = monitor.blocked_for > HANGS_AFTER and any(map(hangs, suspects))
+        if HANGS_AFTER < monitor.blocked_for <= HANGS_AFTER + TICK:
+            log.warning("an async task blocks the event loop of worker process %d; use a plain function", os.getpid())
+        if any(call.stopped for call in suspects):
+            for call in waiting:
+                _postpone_extensions(call, 3 * TICK)
+        is_hopeless = monitor.blocked_for > (HANGS_AFTER if any(map(hangs, suspects)) else self._freeze_timeout)
         if is_hopeless and all(call.needs_loop or hangs(call) for call in calls):
             log.warning("worker process %d exits, because its event loop is still blocked", os.getpid())
             for call in waiting:
                 _postpone_extensions(call, math.inf)
             await sleep(TICK)  # another thread writes the log
             await until(lambda: not any(worker.has_unconfirmed_results() for worker in participants), CONFIRM_WITHIN)
+            self._report(State.FINISHED)
             os._exit(1)
 
     def _limit_hang(self, workers: list[Worker], calls: list[Call]) -> None:
@@ -168,7 +172,8 @@ class WorkerProcess:
             if state is State.WORKING or not all(hangs(call) for worker in workers for call in worker.calls()):
                 busy_at = monotonic()
             for worker in workers:
-                worker.paused = is_blocked or state is State.RETIRING
+                waits_for_loop = is_blocked and any(call.needs_loop for call in worker.calls())
+                worker.paused = waits_for_loop or state is State.RETIRING
                 worker.resume()
                 if state is State.RETIRING and monotonic() - busy_at > 2 * SIGNALS_APART:
                     worker.stop()

@@ -9,6 +9,7 @@ from typing import Any
 from ._clock import monotonic
 from ._handlers import Call, current_call_id
 from ._supervisor import TICK
+from ._tasks import running_job
 from ._wire import T
 from ._worker import HANGS_AFTER
 
@@ -16,16 +17,20 @@ from ._worker import HANGS_AFTER
 class _Executor(ThreadPoolExecutor):
     """Records the calls that continue after asyncio has tried to cancel them."""
 
-    def __init__(self) -> None:
+    def __init__(self, freeze_timeout: float) -> None:
         super().__init__(thread_name_prefix="asyncio")
-        self.abandoned_at: dict[Future[Any], float] = {}
+        self._freeze_timeout = freeze_timeout
+        self.deadlines: dict[Future[Any], float] = {}
 
     def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         future = super().submit(function, *args, **kwargs)
+        job = running_job.get(None)
 
         def cancel() -> bool:
-            self.abandoned_at[future] = monotonic()
-            future.add_done_callback(lambda done: self.abandoned_at.pop(done, None))
+            # A task that gives up on a slow call is healthy, as long as the pool has other threads.
+            is_urgent = (job and job._lease.stop_reason) or len(self.deadlines) + 1 >= self._max_workers
+            self.deadlines[future] = monotonic() + (HANGS_AFTER if is_urgent else self._freeze_timeout)
+            future.add_done_callback(lambda done: self.deadlines.pop(done, None))
             return Future.cancel(future)
 
         vars(future)["cancel"] = cancel
@@ -36,12 +41,12 @@ class _Executor(ThreadPoolExecutor):
 class LoopMonitor:
     """It is created on the application's loop, and then used by the library's thread."""
 
-    def __init__(self) -> None:
+    def __init__(self, freeze_timeout: float) -> None:
         self.blocked_for = 0.0  # counted in ticks, which leaves out the time in which the whole process is frozen
         self._loop = asyncio.get_running_loop()
         self._responded = True
         self._task: asyncio.Task[Any] | None = None
-        self._executor = _Executor()
+        self._executor = _Executor(freeze_timeout)
         self._loop.set_default_executor(self._executor)
 
     def tick(self) -> None:
@@ -65,4 +70,4 @@ class LoopMonitor:
         return [call for call in calls if id(call) == owner or call.task_id == id(self._task)] or calls
 
     def has_hanging_thread(self) -> bool:
-        return any(monotonic() - since > HANGS_AFTER for since in self._executor.abandoned_at.copy().values())
+        return any(monotonic() > deadline for deadline in self._executor.deadlines.copy().values())

@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-from asgiref.sync import ThreadSensitiveContext, async_to_sync, iscoroutinefunction, sync_to_async
+from asgiref.sync import ThreadSensitiveContext, iscoroutinefunction, sync_to_async
 from django.core.cache import caches
 from django.db import close_old_connections, connections, reset_queries
 from django.tasks import TaskContext, TaskResult, TaskResultStatus
@@ -36,8 +36,7 @@ def run_job(backend: Backend, queue: str, job: Job[bytes]) -> object:
     attempt = _Attempt(backend, job, result)
     if iscoroutinefunction(result.task.func):
         return attempt.run_async()
-    attempt.run()
-    return None
+    return attempt.run()
 
 
 def _time_of(text: str | None) -> datetime | None:
@@ -82,10 +81,6 @@ def _release_connections(keep: bool) -> None:
     caches.close_all()
 
 
-async def _await(awaitable: Awaitable[object]) -> object:
-    return await awaitable
-
-
 class _Attempt:
     """Signals use send_robust, so that an error in a receiver cannot repeat a task that has succeeded."""
 
@@ -96,25 +91,28 @@ class _Attempt:
         self._result = result
         self._args = [TaskContext(task_result=result), *result.args] if result.task.takes_context else result.args
 
-    def run(self) -> None:
+    def run(self) -> Awaitable[None] | None:
         try:
             self._started()
             value = self._result.task.call(*self._args, **self._result.kwargs)
             if inspect.isawaitable(value):  # from a plain decorator around an async function
-                value = async_to_sync(_await)(value)
+                return self.run_async(value)
             self._succeeded(value)
+            return None
         except BaseException as error:
             self._failed(error)  # inside the except block, where Django's receiver finds the traceback
             raise
         finally:
             _release_connections(keep=True)
 
-    async def run_async(self) -> None:
+    async def run_async(self, work: Awaitable[object] | None = None) -> None:
         """As for an ASGI request, the job's queries get a thread of their own, whose connections end with it."""
         async with ThreadSensitiveContext():
             try:
-                await sync_to_async(self._started)()
-                value = await self._result.task.acall(*self._args, **self._result.kwargs)
+                if work is None:
+                    await sync_to_async(self._started)()
+                    work = self._result.task.acall(*self._args, **self._result.kwargs)
+                value = await work
                 await sync_to_async(self._succeeded)(value)
             except (Exception, SystemExit, asyncio.CancelledError) as error:
                 await sync_to_async(self._failed)(error)

@@ -41,7 +41,7 @@ var documentTrees = []string{
 	"deploy/chart", "deploy/grafana", "deploy/kubernetes", "deploy/local-cluster.sh", "deploy/prometheus", "deploy/systemd",
 	"deploy/compose.dev.yaml", "CONTRIBUTING.md", "SECURITY.md", "bench/README.md", "bench/RESULTS.md", "bench/results", "examples",
 	"client/example_test.go", "client/jobs_example_test.go", "client/queues_example_test.go",
-	"client/schedules_example_test.go", "client/workers_example_test.go",
+	"client/schedules_example_test.go", "client/tasks_example_test.go", "client/workers_example_test.go",
 }
 
 // documents reads documentTrees. In a checkout it leaves out the files that git does not track: trying the

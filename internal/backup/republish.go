@@ -169,7 +169,8 @@ func (p *Republish) createQueue(ctx context.Context, c *admin.Client, out *Repub
 		spec.Replicas = int32(out.TopicReplicas)
 	}
 	maps.Copy(spec.Configs, catalog.Layers(p.from.image, queuewire.Queue(p.queue.QueueKey)).Own(p.queue.Configs)) // a policy's values are not the queue's
-	if setting.OrdersByKey(func(name string) string { return spec.Configs[name] }) {                              // replacement implies it, and is left out
+	// Replacement is left out, but the order that it implies remains.
+	if setting.OrdersByKey(func(name string) string { return spec.Configs[name] }) {
 		spec.Configs[setting.Order] = "key"
 	}
 	for _, name := range []string{

@@ -36,7 +36,8 @@ take precedence.
 
 The command uses the same source address as "mirror run", but you must pass the
 source's credentials again. If the source is lost, --force promotes the data
-copied so far and reports how far behind it was.`,
+copied so far and reports how far behind it was. With --force, all checks of the
+source together get a third of --timeout, which is 10 seconds by default.`,
 		Example: `  fanfold mirror promote orders
   fanfold mirror promote 'payments.*' --from-client-config client.properties
   fanfold mirror promote '*' --force --dry-run    the source is lost: what would be missing?`,

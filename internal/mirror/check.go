@@ -20,7 +20,7 @@ type Checked struct {
 	Problems []string `json:"problems"`
 	// Definitions says whether the source's schedules, pushes, and SQS, SNS and AMQP definitions are copied.
 	Definitions bool `json:"definitions"`
-	// Notes explains why definitions are not copied, or which ones are omitted.
+	// Notes explains why definitions or job states are not copied, and which definitions are omitted.
 	Notes []string `json:"notes"`
 }
 
@@ -28,7 +28,7 @@ type Checked struct {
 type CheckedTopic struct {
 	Topic      string `json:"topic"`
 	Partitions int    `json:"partitions"`
-	// Offsets is the total number of offsets between the start and the end of each partition.
+	// Offsets is the total number of offsets between the start and the end of each partition, without failover gaps.
 	Offsets int64 `json:"offsets"`
 	// Result is one of: new, empty here, mirror, promoted, refused.
 	Result string `json:"result"`
@@ -77,12 +77,14 @@ func (m *Mirror) Check(ctx context.Context) (*Checked, error) {
 	m.syncReaders(ctx, true)
 	m.checkReaders(c)
 	m.checkDefinitions(ctx, c)
+	m.checkJobStates(ctx, c)
 	return c, ctx.Err()
 }
 
 func (m *Mirror) checkTopic(ctx context.Context, name string, isMirror bool, starts, ends topicOffsets) CheckedTopic {
 	f := m.topics.Load()
-	t := CheckedTopic{Topic: name, Partitions: len(ends.at), Offsets: lagOf(ends.at, starts.at), LeftOut: append([]admin.LeftOutConfig{}, f.configs[name].LeftOut...)}
+	t := CheckedTopic{Topic: name, Partitions: len(ends.at), LeftOut: append([]admin.LeftOutConfig{}, f.configs[name].LeftOut...)}
+	t.Offsets = m.source.countBetween(ctx, name, starts.at, ends.at)
 	state := f.mirrors[name]
 	err := f.rejected[name]
 	switch {

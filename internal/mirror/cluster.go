@@ -46,6 +46,9 @@ type cluster struct {
 	// failure is the error of the last metadata request, or nil if it succeeded.
 	failure atomic.Pointer[error]
 	stale   chan struct{}
+
+	// gaps caches the results of findGaps, by topic id.
+	gaps sync.Map
 }
 
 // layout is an immutable snapshot of a cluster's brokers, topics and partition leaders.
@@ -141,6 +144,11 @@ func (l *layout) leaderOf(name string, id mirrorwire.ID, partition int32) leader
 		return leader{-1, -1}
 	}
 	return t.leaders[partition]
+}
+
+// features returns a response without mirrors, whose flags report what the cluster supports.
+func (c *cluster) features(ctx context.Context) (*mirrorwire.Answer, error) {
+	return c.CallMirrors(ctx, mirrorwire.Call{List: &mirrorwire.List{Topic: "/"}}) // no topic has this name
 }
 
 // explain adds the cluster's name and the likely cause to a request's error.

@@ -126,15 +126,9 @@ func (c *cluster) export(ctx context.Context) (*apply.Definitions, error) {
 	return d, nil
 }
 
-// keepsExports reports whether the target has reached mirrorwire.ExportLevel.
-func (c *cluster) keepsExports(ctx context.Context) (bool, error) {
-	a, err := c.CallMirrors(ctx, mirrorwire.Call{List: &mirrorwire.List{Topic: "/"}}) // no topic has this name
-	return err == nil && a.KeepsExports, err
-}
-
 // needExports returns an error unless the target can store exports.
 func (c *cluster) needExports(ctx context.Context) error {
-	if keeps, err := c.keepsExports(ctx); keeps || err != nil {
+	if features, err := c.features(ctx); err != nil || features.KeepsExports {
 		return err
 	}
 	return &codeError{kerr.UnsupportedVersion, "this cluster stores them only after its upgrade is finished"}

@@ -39,6 +39,8 @@ type readers struct {
 	sourceStarts map[admin.Queue][]int64
 	// stateFailures maps a topic to the reason why the state of one of its queues is not being copied.
 	stateFailures map[string]error
+	// startsWarnings holds the result of startsWarning for the queues for which it is known in this round.
+	startsWarnings map[admin.Queue]string
 }
 
 // syncer holds the state that the group loop keeps between rounds.
@@ -93,6 +95,7 @@ func (m *Mirror) syncReaders(ctx context.Context, dryRun bool) {
 	r := &readers{groups: map[string][]mirrorwire.Group{}, queues: map[string][]mirrorwire.Queue{}, topics: map[string]bool{}}
 	r.sourceStarts = map[admin.Queue][]int64{}
 	r.stateFailures = map[string]error{}
+	r.startsWarnings = map[admin.Queue]string{}
 	for _, name := range f.linked() {
 		r.topics[name] = true
 	}
@@ -116,7 +119,7 @@ func (m *Mirror) syncReaders(ctx context.Context, dryRun bool) {
 			r.queues[name] = withEarlier(r.queues[name], mirror.Progress.Queues)
 		}
 	}
-	m.addQueueConfigs(ctx, r)
+	m.addQueueConfigs(ctx, f, r)
 	groups := m.readGroups(ctx, r, slices.DeleteFunc(listed, isQueue))
 	if len(groups) > 0 {
 		m.writeGroups(ctx, f, groups, dryRun)

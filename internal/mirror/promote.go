@@ -12,15 +12,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // PromoteOptions says how mirrors are promoted.
 type PromoteOptions struct {
 	// Quiet is how long the source must go without a new record before the promotion proceeds.
 	Quiet time.Duration
-	// Force promotes what is there, whatever the checks say. Config.Source may then be nil.
+	// Force promotes what is there, whatever the checks say. Config.Source may then be nil. Otherwise a third of its
+	// timeout limits all checks together.
 	Force  bool
 	DryRun bool
 }
@@ -97,6 +100,11 @@ type promotion struct {
 
 	// sourceEnds holds the source's end offsets. It is nil if the source was not contacted.
 	sourceEnds map[string]topicOffsets
+	// export holds the definitions that the checks have read from the source, or nil. exportErr is the error of that read.
+	export    *apply.Definitions
+	exportErr error
+	// timedOut is true if a forced promotion has stopped waiting for the source.
+	timedOut bool
 	// starts and ends hold the start and end offsets of the copies.
 	starts, ends map[string]topicOffsets
 
@@ -136,6 +144,9 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 			return nil, err
 		}
 	}
+	if !p.DryRun {
+		p.cfg.Note("promoting %s with %s", units.Plural(int64(len(p.names)), "topic"), units.Plural(int64(len(p.movedQueues())), "queue"))
+	}
 	for _, step := range []func(context.Context) error{p.readCopies, p.describe, p.applyDefinitions, p.prepareQueues, p.moveQueues, p.leaveGaps} {
 		if err := step(ctx); err != nil {
 			return nil, err
@@ -145,7 +156,7 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 	if !p.DryRun {
 		p.finishGaps(ctx, p.names[:done])
 	}
-	if err == nil && p.Force && !p.DryRun && p.sourceEnds != nil {
+	if err == nil && p.Force && !p.DryRun && p.sourceEnds != nil && !p.timedOut {
 		p.measureAgain(ctx)
 	}
 	results := make([]Promoted, done)
@@ -233,7 +244,7 @@ func (p *promotion) describe(ctx context.Context) error {
 		}
 		result.Ends = p.ends[state.Topic].at
 		source, asked := p.sourceEnds[state.Topic]
-		result.Missing = lagOf(merged(source, state.Progress.Ends), result.Ends)
+		result.Missing = p.countMissing(state)
 		if !asked || source.err != nil {
 			result.SeenAgo = new(now - max(state.SeenMillis, state.CreatedMillis))
 			for _, problem := range state.Progress.Problems {
@@ -250,6 +261,17 @@ func (p *promotion) describe(ctx context.Context) error {
 	return nil
 }
 
+// countMissing returns how many records of the source a copy lacks. It sends no request.
+func (p *promotion) countMissing(state *mirrorwire.Mirror) int64 {
+	ends := merged(p.sourceEnds[state.Topic], state.Progress.Ends)
+	missing := p.source.knownGaps(state.Topic).countBetween(p.ends[state.Topic].at, ends)
+	if missing < gapOffsets {
+		return missing
+	}
+	// A lost source cannot show its gaps, but the reported lag excludes them.
+	return min(missing, state.Progress.Lag+lagOf(ends, state.Progress.Ends))
+}
+
 // measureAgain recounts the missing offsets, because both an active source and its copy may have grown since the first
 // count.
 func (p *promotion) measureAgain(ctx context.Context) {
@@ -263,7 +285,7 @@ func (p *promotion) measureAgain(ctx context.Context) {
 		if !p.needsGap(name) { // otherwise the copy ends where its gap begins
 			result.Ends = here[name].at
 		}
-		result.Missing = lagOf(there[name].at, result.Ends)
+		result.Missing = p.source.knownGaps(name).countBetween(result.Ends, there[name].at)
 		result.Behind = cmp.Or(result.Behind, new(int64(0)))
 		result.Notes = append(result.Notes, "the source still gets records, and they do not come along: stop its producers")
 	}

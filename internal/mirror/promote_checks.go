@@ -20,16 +20,42 @@ import (
 // copyStallTimeout is how long a promotion waits for a copy that makes no progress.
 const copyStallTimeout = 5 * time.Second
 
+// checksInParallel is how many partitions or topics are checked at a time.
+const checksInParallel = 16
+
 // OverruledPrefix begins the note of a check that Force has overruled.
 const OverruledPrefix = "in spite of this: "
 
 // checkSource returns an error if promoting the topics would lose data. With Force it adds a note instead. It also
 // copies the latest configs and offsets.
 func (p *promotion) checkSource(ctx context.Context) error {
+	if !p.Force {
+		return p.runChecks(ctx)
+	}
+	// A source that has lost its majority accepts requests, and lets each of them time out.
+	timeout := p.source.Timeout() / 3
+	limit := units.FormatMillis(timeout.Milliseconds())
+	p.cfg.Note("checking the source for up to %s", limit)
+	checking, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := p.runChecks(checking)
+	if ctx.Err() != nil {
+		return admin.ErrInterrupted
+	}
+	if err != nil && checking.Err() != nil {
+		p.timedOut = true
+		p.cfg.Note("the source is too slow, so the promotion continues with what has been copied")
+		err = fmt.Errorf("the checks of the source did not finish within %s", limit)
+	}
+	return p.failUnlessForced(p.names, err)
+}
+
+// runChecks makes all requests to the source that precede the promotion. It returns an error if ctx ends first.
+func (p *promotion) runChecks(ctx context.Context) error {
 	if err := cmp.Or(p.source.refresh(ctx), ctx.Err()); err != nil {
 		return p.failUnlessForced(p.names, err)
 	}
-	if err := p.follow(ctx, p.DryRun); err != nil {
+	if err := cmp.Or(p.follow(ctx, p.DryRun), ctx.Err()); err != nil {
 		return err
 	}
 	f := p.topics.Load()
@@ -49,11 +75,32 @@ func (p *promotion) checkSource(ctx context.Context) error {
 	if err := p.awaitComplete(ctx, linked); err != nil {
 		return err
 	}
-	if err := p.each(linked, func(name string) error { return p.verify(ctx, name) }); err != nil {
+	p.cfg.Note("comparing %s with the source", units.Plural(int64(len(linked)), "topic"))
+	if err := p.verify(ctx, linked); err != nil {
 		return err
 	}
+	p.cfg.Note("reading the latest offsets, job states and definitions")
 	p.syncReaders(ctx, p.DryRun)
-	return p.each(linked, func(name string) error { return cmp.Or(p.checkReaders(name), p.checkWorkers(ctx, name)) })
+	if ctx.Err() != nil {
+		p.groups.Store(nil) // the stored reports are more complete than an interrupted round
+		return ctx.Err()
+	}
+	if p.checkRestored(f) == nil {
+		p.export, p.exportErr = p.source.export(ctx)
+	}
+	return p.checkConsumers(ctx, linked)
+}
+
+// checkConsumers checks that the groups and queues of the topics can move.
+func (p *promotion) checkConsumers(ctx context.Context, names []string) error {
+	if err := p.each(names, p.checkReaders); err != nil {
+		return err
+	}
+	errs := wait.Each(names, checksInParallel, func(name string) error { return p.checkWorkers(ctx, name) })
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return p.each(names, func(name string) error { return errs[slices.Index(names, name)] })
 }
 
 // each runs a check on each topic, and returns the first failure that aborts the promotion.
@@ -84,8 +131,11 @@ func (p *promotion) failUnlessForced(names []string, err error) error {
 // awaitComplete waits until the source has been quiet for long enough, and the copies have all its records.
 func (p *promotion) awaitComplete(ctx context.Context, names []string) error {
 	p.sourceEnds = p.source.offsets(ctx, highWatermark, names)
+	for _, name := range names {
+		p.source.findGaps(ctx, name, p.ends[name].at, p.sourceEnds[name].at)
+	}
 	if p.Force {
-		return nil
+		return ctx.Err()
 	}
 	p.cfg.Note("waiting %s to see that the source gets no more records", units.FormatMillis(p.Quiet.Milliseconds()))
 	began := time.Now()
@@ -96,9 +146,10 @@ func (p *promotion) awaitComplete(ctx context.Context, names []string) error {
 		if err := cmp.Or(p.each(names, func(name string) error { return p.checkQuiet(name, now[name], began) }), p.readCopies(ctx)); err != nil {
 			return err
 		}
-		var lag int64
+		var lag, records int64
 		for _, name := range names {
 			lag += lagOf(now[name].at, p.ends[name].at)
+			records += p.source.knownGaps(name).countBetween(p.ends[name].at, now[name].at)
 		}
 		if lag != last {
 			last = lag
@@ -106,7 +157,7 @@ func (p *promotion) awaitComplete(ctx context.Context, names []string) error {
 		}
 		if lag > 0 && !told && time.Since(began) >= p.Quiet {
 			told = true
-			p.cfg.Note("waiting for the copy, which is %s behind", units.Plural(lag, "record"))
+			p.cfg.Note("waiting for the copy, which is %s behind", units.Plural(records, "record"))
 		}
 		switch {
 		case lag == 0 && time.Since(began) >= p.Quiet:
@@ -132,31 +183,39 @@ func (p *promotion) checkQuiet(name string, now topicOffsets, since time.Time) e
 
 func (p *promotion) checkLag(ctx context.Context, name string) error {
 	source := p.sourceEnds[name].at
-	lag := lagOf(source, p.ends[name].at)
-	if lag == 0 {
+	if lagOf(source, p.ends[name].at) == 0 {
 		return nil
 	}
+	lag := p.source.knownGaps(name).countBetween(p.ends[name].at, source)
 	why := cmp.Or(p.source.blockingTransaction(ctx, name, source, p.ends[name].at), "try again when fanfold mirror status says that it is in sync")
 	return fmt.Errorf("the copy is %s behind; %s", units.Plural(lag, "record"), why)
 }
 
 // verify compares the end of each copy with the source. Equal offsets alone may belong to other records.
-func (p *promotion) verify(ctx context.Context, name string) error {
-	numbers := make([]int32, len(p.ends[name].at))
-	for i := range numbers {
-		numbers[i] = int32(i)
-	}
-	errs := wait.Each(numbers, anchorsInParallel, func(number int32) error {
-		return p.compare(ctx, p.mirrors[name], number, p.starts[name].at[number], p.ends[name].at[number])
-	})
-	var first error
-	for number, err := range errs {
-		p.remember(p.mirrors[name], int32(number), err)
-		if first == nil && err != nil && !errors.Is(err, errNothingToCompare) {
-			first = fmt.Errorf("partition %d: %w", number, err)
+func (p *promotion) verify(ctx context.Context, names []string) error {
+	var partitions []topicPartition
+	for _, name := range names {
+		for number := range p.ends[name].at {
+			partitions = append(partitions, topicPartition{name, int32(number)})
 		}
 	}
-	return first
+	errs := wait.Each(partitions, checksInParallel, func(at topicPartition) error {
+		if source := p.sourceEnds[at.topic]; source.of(int(at.partition)) < 0 && source.err != nil {
+			return errors.New("the source has not reported its end offset") // asking again would use up the time of the others
+		}
+		return p.compare(ctx, p.mirrors[at.topic], at.partition, p.starts[at.topic].at[at.partition], p.ends[at.topic].at[at.partition])
+	})
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	failures := map[string]error{}
+	for i, at := range partitions {
+		p.remember(p.mirrors[at.topic], at.partition, errs[i])
+		if failures[at.topic] == nil && errs[i] != nil && !errors.Is(errs[i], errNothingToCompare) {
+			failures[at.topic] = fmt.Errorf("partition %d: %w", at.partition, errs[i])
+		}
+	}
+	return p.each(names, func(name string) error { return failures[name] })
 }
 
 // checkReaders returns an error if the offsets of a topic's groups may not have been copied.

@@ -87,12 +87,11 @@ func (p *promotion) note(topic, format string, args ...any) {
 // definitionsOf returns a new export of the source, or else the stored one, or nil.
 func (p *promotion) definitionsOf(ctx context.Context, source string, names []string, nowMillis int64) (*apply.Definitions, error) {
 	var failure error
-	if slices.ContainsFunc(names, func(name string) bool { return p.sourceEnds[name].at != nil }) && p.checkRestored(p.topics.Load()) == nil {
-		d, err := p.source.export(ctx)
-		if err == nil || errors.Is(err, admin.ErrNoFileCalls) {
-			return d, nil
+	if slices.ContainsFunc(names, func(name string) bool { return p.sourceEnds[name].at != nil }) {
+		if p.export != nil || errors.Is(p.exportErr, admin.ErrNoFileCalls) {
+			return p.export, nil
 		}
-		failure = err
+		failure = p.exportErr
 	}
 	d, seen, err := p.target.storedExport(ctx, source)
 	// Ignore an export that is older than all these mirrors. It is left over from an earlier run, such as one before a

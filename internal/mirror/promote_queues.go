@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -49,7 +50,7 @@ func (p *promotion) eachQueue(step func(movedQueue) error) error {
 // position and retention removes no job in the meantime.
 func (p *promotion) moveQueues(ctx context.Context) error {
 	return p.eachQueue(func(q movedQueue) error {
-		states, err := p.statesOf(ctx, q)
+		states, warning, err := p.statesOf(ctx, q)
 		if err != nil {
 			return err
 		}
@@ -67,6 +68,9 @@ func (p *promotion) moveQueues(ctx context.Context) error {
 			jobs += state.CountOpen(start, end)
 		}
 		p.addQueue(q, jobs)
+		if warning != "" && jobs > 0 {
+			p.note(q.Topic, "%s: %s", q.Queue, warning)
+		}
 		if p.DryRun {
 			return nil
 		}
@@ -74,8 +78,9 @@ func (p *promotion) moveQueues(ctx context.Context) error {
 	})
 }
 
-// statesOf returns the state with which a queue continues in each partition.
-func (p *promotion) statesOf(ctx context.Context, q movedQueue) ([]*share.Stored, error) {
+// statesOf returns the state with which a queue continues in each partition, and a warning if a state is only a start
+// offset.
+func (p *promotion) statesOf(ctx context.Context, q movedQueue) (_ []*share.Stored, warning string, _ error) {
 	topic := p.mirrors[q.Topic].ID
 	copies := make([]*remoteState, len(p.ends[q.Topic].at))
 	for number := range copies {
@@ -84,25 +89,27 @@ func (p *promotion) statesOf(ctx context.Context, q movedQueue) ([]*share.Stored
 	p.target.readStates(ctx, copies, true)
 	synced := p.syncer.copies[queueID{topic, q.Group}]
 	states := make([]*share.Stored, len(copies))
+	warning = p.groups.Load().startsWarningOf(q.Queue, &p.mirrors[q.Topic].Progress)
 	for number, c := range copies {
 		states[number] = c.state
 		switch {
 		case unlessOnlyStarts(c.err) != nil:
-			return nil, fmt.Errorf("read its copied state: %w", c.err)
-		case p.DryRun && synced != nil && number < len(synced.partitions):
+			return nil, "", fmt.Errorf("read its copied state: %w", c.err)
+		case p.DryRun && synced != nil && number < len(synced.partitions) && synced.partitions[number].advanced:
 			states[number] = synced.partitions[number].settled // a dry run has not stored it
 		case c.version == 0:
 			c.state.FinishBelow(topicOffsets{at: q.source.Starts}.of(number))
+			warning = cmp.Or(warning, onlyStartsText+" (no mirror has stored its job states)")
 		}
 	}
-	return states, nil
+	return states, warning, nil
 }
 
 func (p *promotion) addQueue(q movedQueue, jobs int64) {
 	result := p.results[q.Topic]
 	configs := q.source.Configs
 	moved := PromotedQueue{Group: q.Group, Jobs: jobs, Paused: p.isPaused(q)}
-	if q.source.Unfinished >= 0 && result.Missing == 0 && result.SeenAgo == nil {
+	if p.groups.Load() != nil && q.source.Unfinished >= 0 && result.Missing == 0 && result.SeenAgo == nil {
 		moved.Again = new(max(0, jobs-q.source.Unfinished))
 	}
 	result.Queues = append(result.Queues, moved)

@@ -221,6 +221,7 @@ func (s *stateRound) run(ctx context.Context) {
 		sources = append(sources, p.source)
 	}
 	s.source.readStates(ctx, sources, false)
+	s.recordStartsWarnings()
 	s.sourceStarts = s.source.offsets(ctx, logStart, topics)
 	s.sourceEnds = s.source.offsets(ctx, highWatermark, topics)
 	stranded := s.findStranded(ctx)

@@ -21,7 +21,7 @@ const (
 )
 
 var (
-	errOnlyStarts      = errors.New("the cluster cannot copy the state of a queue")
+	errOnlyStarts      = errors.New("it does not support copying job states")
 	errVersionConflict = errors.New("another mirror has stored a state first")
 )
 
@@ -65,8 +65,10 @@ func bytesOf(op *mirrorwire.QueueOp) int {
 func (c *cluster) callOps(ctx context.Context, ops []mirrorwire.QueueOp, results []opResult) {
 	a, err := c.CallMirrors(ctx, mirrorwire.Call{Queues: ops})
 	switch {
-	case errors.Is(err, mirrorwire.ErrNotServed), errors.Is(err, kerr.UnsupportedVersion), errors.Is(err, kerr.InvalidRequest):
-		err = errOnlyStarts // 0.5 refuses a field that it does not know
+	case errors.Is(err, mirrorwire.ErrNotServed):
+		err = errOnlyStarts
+	case errors.Is(err, kerr.UnsupportedVersion), errors.Is(err, kerr.InvalidRequest):
+		err = fmt.Errorf("%w until it is upgraded and the upgrade is finalized", errOnlyStarts) // 0.5 refuses a field that it does not know
 	case err == nil && len(a.Queues) != len(ops):
 		err = errors.New("the response does not fit the request")
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -44,12 +45,6 @@ func replacesJobs(q mirrorwire.Queue) bool {
 	return set
 }
 
-// refusesReplacement reports whether the cluster is known to be too old for queues that replace waiting jobs.
-func (c *cluster) refusesReplacement(ctx context.Context) bool {
-	a, err := c.CallMirrors(ctx, mirrorwire.Call{List: &mirrorwire.List{Topic: "/"}}) // no topic has this name
-	return err == nil && !a.ReplacesJobs
-}
-
 // findQueues adds the queues of some share groups of the source.
 func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.ListedGroup) {
 	var ends map[string]topicOffsets
@@ -59,7 +54,10 @@ func (m *Mirror) findQueues(ctx context.Context, r *readers, groups []admin.List
 	for some := range slices.Chunk(groups, groupsPerBatch) {
 		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 		for _, g := range some {
-			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Name})
+			group := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Name}
+			// Otherwise the broker waits for a missing leader, which also delays the later requests on this connection.
+			queuewire.AcceptPartial(&group.UnknownTags)
+			req.Groups = append(req.Groups, group)
 		}
 		asking, cancel := context.WithTimeout(ctx, requestTimeout)
 		shards := m.source.RequestSharded(asking, req) // a group that is hidden must not hide the others
@@ -94,11 +92,13 @@ func (m *Mirror) addQueues(r *readers, g *kmsg.DescribeShareGroupOffsetsResponse
 			continue
 		}
 		q, err := queueOf(g.GroupID, t, len(source.topics[t.Topic].leaders), ends[t.Topic])
-		if err != nil {
-			r.recordReadError(g.GroupID, err)
-			continue
+		key := admin.Queue{Topic: t.Topic, Group: g.GroupID}
+		if err == nil {
+			r.sourceStarts[key] = q.Starts
+		} else { // a partition's error concerns only its own topic
+			q.Unfinished = -1
+			r.stateFailures[t.Topic] = fmt.Errorf("the source cannot report the position of %s: %s", key, admin.ProtocolText(err, ""))
 		}
-		r.sourceStarts[admin.Queue{Topic: t.Topic, Group: g.GroupID}] = q.Starts
 		r.queues[t.Topic] = append(r.queues[t.Topic], q)
 	}
 }
@@ -126,7 +126,7 @@ func queueOf(group string, t *kmsg.DescribeShareGroupOffsetsResponseGroupTopic, 
 }
 
 // addQueueConfigs gives the queues their configs, and reads those that are due.
-func (m *Mirror) addQueueConfigs(ctx context.Context, r *readers) {
+func (m *Mirror) addQueueConfigs(ctx context.Context, f *topicSet, r *readers) {
 	type entry struct {
 		admin.Queue
 		report  *mirrorwire.Queue
@@ -152,8 +152,20 @@ func (m *Mirror) addQueueConfigs(ctx context.Context, r *readers) {
 		m.syncer.queues[e.Queue] = e.configs
 		if e.configs.own != nil {
 			e.report.Configs = e.configs.own
+		} else if e.configs.err != nil {
+			e.report.Configs = reportedConfigs(f.mirrors[e.Topic], e.Group)
 		}
 	}
+}
+
+// reportedConfigs returns a queue's configs from the last stored report, or nil.
+func reportedConfigs(mirror *mirrorwire.Mirror, group string) map[string]string {
+	for _, q := range mirror.Progress.Queues {
+		if q.Group == group {
+			return q.Configs
+		}
+	}
+	return nil
 }
 
 // readQueueConfigs reads a queue's configs from the source, and keeps the previous configs if that fails.

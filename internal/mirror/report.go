@@ -75,7 +75,10 @@ func (m *Mirror) report(ctx context.Context) {
 	}
 	left := m.rejectedTopics(f)
 	stale := m.staleExport.Load()
-	refusesReplacement := sync.OnceValue(func() bool { return m.target.refusesReplacement(ctx) })
+	refusesReplacement := sync.OnceValue(func() bool {
+		features, err := m.target.features(ctx)
+		return err == nil && !features.ReplacesJobs
+	})
 	known := map[mirrorwire.ID]*reported{}
 	var reports []mirrorwire.Report
 	var lag int64
@@ -183,7 +186,7 @@ func (m *Mirror) reportOf(ctx context.Context, f *topicSet, state *mirrorwire.Mi
 	p.Problems = m.problemsOf(state, h, last.persistentFailure(cmp.Or(failure, v.source.err), v.at))
 	r.MissedTombstones = h.holes && !state.MissedTombstones && mayMissTombstones(state, last)
 	copied := merged(v.target, last.copied)
-	p.Lag = lagOf(p.Ends, copied)
+	p.Lag = m.source.countBetween(ctx, state.Topic, copied, p.Ends)
 	if p.Lag == 0 || !slices.Equal(copied, last.copied) && last.progress.Held == "" {
 		last.stuckAt = v.at
 	}
@@ -249,6 +252,9 @@ func (m *Mirror) addReaders(p *mirrorwire.Progress, state *mirrorwire.Mirror, la
 	p.QueuesKnown = r.failure == nil || last.progress.QueuesKnown
 	if r.failure != nil {
 		for _, g := range last.progress.Groups {
+			if g.State == IsQueue {
+				continue
+			}
 			if g.State != mirrorwire.Moved {
 				g = mirrorwire.Group{Name: g.Name, State: missing, Why: r.failure.Error()}
 			}
@@ -257,6 +263,9 @@ func (m *Mirror) addReaders(p *mirrorwire.Progress, state *mirrorwire.Mirror, la
 			}
 		}
 		p.Queues = withEarlier(p.Queues, last.progress.Queues)
+	}
+	if !state.Promoted() {
+		p.Groups = append(r.warnedQueues(state.Topic, p.Queues, &last.progress), p.Groups...)
 	}
 	p.Groups = p.Groups[:min(len(p.Groups), maxReportedGroups)]
 	return cmp.Or(r.failure, r.stateFailures[state.Topic])

@@ -77,7 +77,7 @@ func groupsOf(m *mirrorwire.Mirror, running bool) (groups []mirrorwire.Group) {
 		return nil
 	}
 	for _, g := range m.Progress.Groups {
-		if !running && g.State != mirrorwire.Moved {
+		if !running && g.State != mirrorwire.Moved && g.State != IsQueue {
 			g = mirrorwire.Group{Name: g.Name, State: Unknown}
 		}
 		groups = append(groups, g)

@@ -35,7 +35,7 @@ func (m *Mirror) askLifetimes(ctx context.Context, source *layout, f *topicSet, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if keeps, _ := m.target.keepsExports(ctx); !keeps { // after an error, a later round asks again
+	if features, err := m.target.features(ctx); err != nil || !features.KeepsExports { // after an error, a later round asks again
 		return nil
 	}
 	known := map[string]apply.Lifetime{}

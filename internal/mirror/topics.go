@@ -305,11 +305,11 @@ func (m *Mirror) addAncestries(ctx context.Context, f *topicSet, changes []mirro
 		if len(ancestry) == 0 || f.mirrors[change.Topic] != nil {
 			continue
 		}
-		a, err := m.target.CallMirrors(ctx, mirrorwire.Call{List: &mirrorwire.List{Topic: change.Topic}})
+		features, err := m.target.features(ctx)
 		if err != nil {
 			return err
 		}
-		if a.KeepsAncestry {
+		if features.KeepsAncestry {
 			change.SourceAncestry = ancestry
 		} else {
 			m.logOnce("%s: jobs from before its promotion at the source get new ids here, unless you finish the upgrade of this cluster before you mirror it", change.Topic)

@@ -42,6 +42,12 @@ func (c *conn) answerMirrorCall(ctx context.Context, k *call, asked *mirrorwire.
 		err = m.storeExport(ctx)
 	case asked.ReadExport != nil:
 		a.Export, err = m.readExport(ctx)
+	case asked.ReadApplied:
+		a.Applied, err = m.readApplied(ctx)
+	case asked.StoreApplied != nil:
+		err = m.storeApplied(ctx)
+	case asked.MarkDeleted != nil:
+		err = m.markDeleted(ctx)
 	case asked.Remove != nil:
 		err = m.remove(ctx)
 	case asked.Queues != nil:
@@ -66,6 +72,7 @@ func (m *mirrorCall) list(a *mirrorwire.Answer) {
 	a.KeepsExports = mirrorplan.KeepsExports(image)
 	a.KeepsAncestry = mirrorplan.KeepsAncestry(image)
 	a.ReplacesJobs = mirrorplan.ReplacesJobs(image)
+	a.KeepsApplied = mirrorplan.KeepsApplied(image)
 	bytes := 0
 	for key, d := range image.Definitions(mirrorwire.StatePrefix + m.List.Topic) {
 		name := strings.TrimPrefix(key, mirrorwire.StatePrefix)

@@ -24,7 +24,7 @@ func (m *mirrorCall) commit(ctx context.Context, plan func(*mirrorplan.Plan) err
 			return nil, err
 		}
 		p := &mirrorplan.Plan{Plan: catalog.NewPlan(image), NowMillis: s.host.Now().UnixMilli()}
-		if err := plan(p); err != nil || m.DryRun {
+		if err := plan(p); err != nil || m.DryRun || len(p.Steps()) == 0 {
 			return nil, err
 		}
 		if _, err := s.change(ctx, p.Command()); !errors.Is(err, kerr.InvalidUpdateVersion) {
@@ -65,6 +65,48 @@ func (m *mirrorCall) readExport(ctx context.Context) (*mirrorwire.ExportPart, er
 		return nil, denied
 	}
 	return part, err
+}
+
+func (m *mirrorCall) readApplied(ctx context.Context) ([]mirrorwire.Applied, error) {
+	if err := m.mayUseExports(); err != nil {
+		return nil, err
+	}
+	image, err := m.gate.srv.host.CurrentImage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return mirrorplan.ReadApplied(image)
+}
+
+// storeApplied needs the same permission as storeExport, because the next promotion may replace a recorded definition.
+func (m *mirrorCall) storeApplied(ctx context.Context) error {
+	if err := m.mayUseExports(); err != nil {
+		return err
+	}
+	_, err := m.commit(ctx, func(p *mirrorplan.Plan) error { return p.StoreApplied(m.StoreApplied) })
+	return err
+}
+
+// markDeleted gives a mirror the mark of a queue that the source has deleted.
+func (m *mirrorCall) markDeleted(ctx context.Context) error {
+	p, err := m.commit(ctx, func(p *mirrorplan.Plan) error {
+		t, err := m.alterable(p.Image, m.MarkDeleted.Topic)
+		if err != nil {
+			return err
+		}
+		if err := m.may.check(acl.Delete, acl.Group, m.MarkDeleted.Group); err != nil {
+			return err
+		}
+		if !p.Image.IsMirror(t.Name) {
+			return protocol.Errorf(kerr.InvalidTopicException, "topic %q is not a mirror, or has been promoted", t.Name)
+		}
+		p.MarkDeleted(t, m.MarkDeleted.Group)
+		return p.Err
+	})
+	if p != nil {
+		m.gate.Changed(m.caller, p, err)
+	}
+	return err
 }
 
 // remove deletes the copy of a temporary queue.

@@ -16,13 +16,17 @@ const maxTimeouts = 3
 
 // Adopt applies another cluster's definitions without overriding local ones: it creates what is missing, and sets only
 // values that are not set here. A failed entry blocks only the entries that depend on it. An interrupted call can be
-// repeated.
-func Adopt(ctx context.Context, c *admin.Client, d *Definitions, dryRun bool) (r Report, _ error) {
+// repeated. The local definitions whose entry IDs are in replace do not take precedence.
+func Adopt(ctx context.Context, c *admin.Client, d *Definitions, dryRun bool, replace ...string) (r Report, _ error) {
 	own, err := To(c).ask(ctx, FileCall{Export: true, Whole: true, Partial: true})
 	if err != nil {
 		return nil, fmt.Errorf("read the definitions of this cluster: %w", err)
 	}
 	a := &adoption{client: c, own: indexLocal(&own), paused: map[string]bool{}, confirmed: d.Confirmed, salts: d.TopicSalts}
+	a.starts = d.History.IntervalStarts
+	for _, id := range replace {
+		a.own.replace[id] = true
+	}
 	for _, comment := range d.Comments {
 		if comment.Says(declared.IsPaused) {
 			a.paused[comment.Entry] = true
@@ -43,6 +47,7 @@ type adoption struct {
 	paused    map[string]bool
 	confirmed bool
 	salts     map[string]string
+	starts    map[string]int64
 	timeouts  int
 }
 
@@ -73,10 +78,13 @@ func (a *adoption) adopt(ctx context.Context, e declared.Entry, m declared.Mode)
 	switch t := thing.(type) {
 	case *declared.Queue:
 		return a.adoptQueue(ctx, t, m)
-	case *declared.SNSTopic:
-		salted := m
-		salted.Salt = a.salts[e.ID()]
-		if o, err := declare(ctx, a.client, t, salted); !isUnknownFieldError(err) {
+	case *declared.SNSTopic, *declared.Schedule:
+		continued := m
+		continued.Salt = a.salts[e.ID()]
+		if s, ok := t.(*declared.Schedule); ok {
+			continued.StartMillis = a.starts[s.Name]
+		}
+		if o, err := declare(ctx, a.client, t, continued); !isUnknownFieldError(err) {
 			return o, err
 		}
 	case *declared.Subscription:

@@ -18,10 +18,13 @@ type localDefinitions struct {
 	secretPush map[string]bool
 	// groups holds the configs of groups that are not queues yet.
 	groups map[string]declared.Texts
+	// replace holds the entry IDs of the definitions that give way to the source's.
+	replace map[string]bool
 }
 
 func indexLocal(export *FileAnswer) *localDefinitions {
 	own := &localDefinitions{things: map[string]declared.Thing{}, secretPush: map[string]bool{}, groups: map[string]declared.Texts{}}
+	own.replace = map[string]bool{}
 	for _, e := range export.File.Entries() {
 		own.things[e.ID()] = e.Thing
 	}
@@ -59,6 +62,9 @@ func (own *localDefinitions) merge(e declared.Entry) (declared.Thing, error) {
 	if q, ok := e.Thing.(*declared.Queue); ok {
 		return own.mergeQueue(e.ID(), q)
 	}
+	if own.replace[e.ID()] {
+		return replacing(e.Thing, own.things[e.ID()]), nil
+	}
 	switch has := own.things[e.ID()].(type) {
 	case nil:
 		return e.Thing, nil
@@ -72,6 +78,30 @@ func (own *localDefinitions) merge(e declared.Entry) (declared.Thing, error) {
 		return &merged, nil
 	}
 	return nil, nil
+}
+
+// replacing returns a source entry that also resets the attributes which only the local definition has.
+func replacing(source, local declared.Thing) declared.Thing {
+	switch has := local.(type) {
+	case *declared.SNSTopic:
+		topic := *source.(*declared.SNSTopic)
+		topic.Attributes = overlay(emptied(has.Attributes), topic.Attributes)
+		return &topic
+	case *declared.Subscription:
+		subscription := *source.(*declared.Subscription)
+		subscription.Attributes = overlay(emptied(has.Attributes), subscription.Attributes)
+		return &subscription
+	}
+	return source
+}
+
+// emptied returns the attributes with empty values, which reset them.
+func emptied(attributes declared.Texts) declared.Texts {
+	empty := declared.Texts{}
+	for name := range attributes {
+		empty[name] = ""
+	}
+	return empty
 }
 
 // listedDefaults are the attributes that an export has even for a new SQS queue, with SQS's default values.

@@ -47,6 +47,8 @@ type FileCall struct {
 	Partial bool `json:"partial,omitempty"`
 	// With Export, ForMirror adds auto-delete queues in use, and leaves out work that is stopped or not confirmed.
 	ForMirror bool `json:"for_mirror,omitempty"`
+	// With Export, WithHistory requests FileAnswer.History.
+	WithHistory bool `json:"with_history,omitempty"`
 	// Lifetimes asks whether these topics exist, and whether they are temporary.
 	Lifetimes []string `json:"lifetimes,omitempty"`
 	// Covered names a topic, and requests the values that its configs would have without the policy that overrides
@@ -74,6 +76,7 @@ type FileAnswer struct {
 	Lifetimes Lifetimes `json:"lifetimes,omitzero"`
 	// TopicSalts is described at Definitions.TopicSalts.
 	TopicSalts map[string]string `json:"topic_salts,omitempty"`
+	History    History           `json:"history,omitzero"`
 }
 
 // Salt holds the SCRAM parameters that a server sends to any client that starts to authenticate.

@@ -18,21 +18,35 @@ type Definitions struct {
 	Confirmed bool `json:"confirmed,omitempty"`
 	// TopicSalts has declared.Mode.Salt for each SNS topic, by the ID of its entry.
 	TopicSalts map[string]string `json:"topic_salts,omitempty"`
+	// History is stored after the other fields, as a second JSON value, because the 0.6 command rejects unknown fields.
+	History History `json:"-"`
+}
+
+// History holds the past events that affect a cluster's behaviour, and that a file cannot declare.
+type History struct {
+	// IntervalStarts maps a schedule's name to the time from which its interval counts, in milliseconds since 1970.
+	IntervalStarts map[string]int64 `json:"interval_starts,omitempty"`
+	// DeletedQueues lists the queues that were deleted while their topics stayed.
+	DeletedQueues []admin.Queue `json:"deleted_queues,omitempty"`
 }
 
 // ExportDefinitions exports a cluster's definitions for a mirror. It fails unless the caller may see all of them. With
 // Apache Kafka the error is admin.ErrNoFileCalls.
 func ExportDefinitions(ctx context.Context, c *admin.Client) (*Definitions, error) {
-	call := FileCall{Export: true, Whole: true, ForMirror: true}
+	call := FileCall{Export: true, Whole: true, ForMirror: true, WithHistory: true}
 	a, err := To(c).ask(ctx, call)
-	if isUnknownFieldError(err) {
+	if isUnknownFieldError(err) { // 0.6
+		call.WithHistory = false
+		a, err = To(c).ask(ctx, call)
+	}
+	if isUnknownFieldError(err) { // 0.5
 		call.ForMirror = false
 		a, err = To(c).ask(ctx, call)
 	}
 	if err != nil {
 		return nil, err
 	}
-	d := &Definitions{File: a.File, Confirmed: call.ForMirror, TopicSalts: a.TopicSalts}
+	d := &Definitions{File: a.File, Confirmed: call.ForMirror, TopicSalts: a.TopicSalts, History: a.History}
 	d.File.Topics = nil // a mirror follows their configs all the time
 	d.File.Groups = nil
 	for _, comment := range a.Comments {
@@ -43,7 +57,7 @@ func ExportDefinitions(ctx context.Context, c *admin.Client) (*Definitions, erro
 	return d, nil
 }
 
-// isUnknownFieldError recognizes how a 0.5 node refuses a field that it does not know. That refusal has no code of its own.
+// isUnknownFieldError recognizes how an older node refuses a field that it does not know. That refusal has no code of its own.
 func isUnknownFieldError(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "json: unknown field")
 }

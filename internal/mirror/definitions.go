@@ -126,12 +126,12 @@ func (c *cluster) export(ctx context.Context) (*apply.Definitions, error) {
 	return d, nil
 }
 
-// needExports returns an error unless the target can store exports.
-func (c *cluster) needExports(ctx context.Context) error {
+// needExports returns the target's features, or an error if it cannot store exports.
+func (c *cluster) needExports(ctx context.Context) (*mirrorwire.Answer, error) {
 	if features, err := c.features(ctx); err != nil || features.KeepsExports {
-		return err
+		return features, err
 	}
-	return &codeError{kerr.UnsupportedVersion, "this cluster stores them only after its upgrade is finished"}
+	return nil, &codeError{kerr.UnsupportedVersion, "this cluster stores them only after its upgrade is finished"}
 }
 
 func (c *cluster) callExport(ctx context.Context, call mirrorwire.Call) (*mirrorwire.ExportPart, error) {
@@ -147,12 +147,18 @@ func (c *cluster) callExport(ctx context.Context, call mirrorwire.Call) (*mirror
 
 // storeExport stores a source's definitions at the target. It sends the contents only if the target lacks them.
 func (c *cluster) storeExport(ctx context.Context, source string, d *apply.Definitions, dryRun bool) error {
-	if err := c.needExports(ctx); err != nil {
+	features, err := c.needExports(ctx)
+	if err != nil {
 		return err
 	}
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
-	if err := errors.Join(json.NewEncoder(zip).Encode(d), zip.Close()); err != nil {
+	values := json.NewEncoder(zip)
+	err = values.Encode(d)
+	if err == nil && features.KeepsApplied {
+		err = values.Encode(d.History)
+	}
+	if err := errors.Join(err, zip.Close()); err != nil {
 		return err
 	}
 	parts := slices.Collect(slices.Chunk(packed.Bytes(), mirrorwire.ExportPartBytes))
@@ -177,7 +183,7 @@ func (c *cluster) storeExport(ctx context.Context, source string, d *apply.Defin
 
 // storedExport returns a source's definitions, and when they were last seen there. They are nil if none are stored.
 func (c *cluster) storedExport(ctx context.Context, source string) (_ *apply.Definitions, seenMillis int64, _ error) {
-	if err := c.needExports(ctx); err != nil {
+	if _, err := c.needExports(ctx); err != nil {
 		return nil, 0, err
 	}
 	var parts []io.Reader
@@ -206,11 +212,15 @@ func unpackExport(packed io.Reader) (*apply.Definitions, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(zip, maxExportBytes))
-	if err != nil {
+	values := json.NewDecoder(io.LimitReader(zip, maxExportBytes))
+	var text json.RawMessage
+	if err := values.Decode(&text); err != nil {
 		return nil, err
 	}
 	d := &apply.Definitions{}
+	if err := values.Decode(&d.History); err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
 	return d, declared.DecodeJSON(text, d)
 }
 

@@ -16,6 +16,8 @@ import (
 // applied as a whole, including its queues that are still mirrors: they refuse messages, whereas a missing route would
 // drop them unnoticed.
 type selection struct {
+	// source is the source's cluster id.
+	source string
 	// promoted holds the topics of this promotion.
 	promoted map[string]bool
 	// mirrors holds the topics of this promotion and all other unpromoted mirrors of the same source.

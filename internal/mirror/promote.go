@@ -115,6 +115,8 @@ type promotion struct {
 	skipErrors []error
 
 	adopted adopted
+	// deleted lists the queues on the promoted topics that the source has deleted.
+	deleted []admin.Queue
 }
 
 // Promote turns mirrors into ordinary topics and moves their queues. It ignores cfg.Topics. Up to mirrorwire.MaxTopics
@@ -147,7 +149,7 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 	if !p.DryRun {
 		p.cfg.Note("promoting %s with %s", units.Plural(int64(len(p.names)), "topic"), units.Plural(int64(len(p.movedQueues())), "queue"))
 	}
-	for _, step := range []func(context.Context) error{p.readCopies, p.describe, p.applyDefinitions, p.prepareQueues, p.moveQueues, p.leaveGaps} {
+	for _, step := range []func(context.Context) error{p.readCopies, p.describe, p.applyDefinitions, p.prepareQueues, p.markDeletedQueues, p.moveQueues, p.leaveGaps} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}

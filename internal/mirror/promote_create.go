@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
@@ -34,6 +35,21 @@ func (p *promotion) prepareQueues(ctx context.Context) error {
 		}
 		return cmp.Or(p.compareSettings(ctx, q), p.copyPause(ctx, q))
 	})
+}
+
+// markDeletedQueues copies the marks of deleted queues. Without its mark, a worker would recreate such a queue and run
+// all its finished jobs again.
+func (p *promotion) markDeletedQueues(ctx context.Context) error {
+	if p.DryRun {
+		return nil
+	}
+	for _, q := range p.deleted {
+		_, err := p.target.CallMirrors(ctx, mirrorwire.Call{MarkDeleted: &mirrorwire.DeletedQueue{Topic: p.mirrors[q.Topic].ID, Group: q.Group}})
+		if err != nil {
+			p.note(q.Topic, "%s is deleted at the source, but a worker can recreate it here and repeat its jobs: %v", q, err)
+		}
+	}
+	return ctx.Err()
 }
 
 // compareSettings adds a note for each target setting that differs from the source and can remove jobs. It also

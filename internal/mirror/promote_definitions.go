@@ -111,7 +111,7 @@ func (p *promotion) definitionsOf(ctx context.Context, source string, names []st
 }
 
 func (p *promotion) selectionOf(source string, names []string, all []mirrorwire.Mirror) *selection {
-	s := &selection{promoted: map[string]bool{}, mirrors: map[string]bool{}, last: true}
+	s := &selection{source: source, promoted: map[string]bool{}, mirrors: map[string]bool{}, last: true}
 	for _, name := range names {
 		s.promoted[name] = true
 	}
@@ -135,6 +135,11 @@ func (p *promotion) adopt(ctx context.Context, d *apply.Definitions, s *selectio
 	for _, text := range leftOutOf(d) {
 		p.cfg.Note("%s", text)
 	}
+	for _, q := range d.History.DeletedQueues {
+		if s.promoted[q.Topic] {
+			p.deleted = append(p.deleted, q)
+		}
+	}
 	chosen, unrouted := s.of(&d.File)
 	for _, e := range unrouted {
 		if _, mirrored := p.others[s.placementOf(e).queue.Topic]; !mirrored {
@@ -151,7 +156,14 @@ func (p *promotion) adopt(ctx context.Context, d *apply.Definitions, s *selectio
 	}
 	part := *d
 	part.File = chosen
-	report, err := apply.Adopt(ctx, p.target.Client, &part, p.DryRun)
+	earlier := &leftovers{promotion: p, selection: s, all: d, chosen: &part, topic: first}
+	if err := earlier.prepare(ctx); err != nil {
+		p.note(first, "definitions from an earlier promotion may take precedence over the source's: %v", err)
+	}
+	report, err := apply.Adopt(ctx, p.target.Client, &part, p.DryRun, earlier.replace...)
+	if err := earlier.finish(ctx); err != nil {
+		p.note(first, "the applied definitions may take precedence in the next promotion: %v", err)
+	}
 	for i := range report {
 		queue := s.placementOf(report[i].Entry()).queue
 		topic := first

@@ -26,6 +26,8 @@ type Mode struct {
 	Confirmed bool `json:"confirmed,omitempty"`
 	// Salt is the value from which an [SNSTopic] derives the ids of its subscriptions in the source of a mirror.
 	Salt string `json:"salt,omitempty"`
+	// StartMillis is the time from which a [Schedule] counts its interval in the source of a mirror.
+	StartMillis int64 `json:"start_ms,omitempty"`
 	// OnlyCreate leaves the settings of a [Queue] that exists as they are.
 	OnlyCreate bool `json:"-"`
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/sns"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/schedule"
 )
@@ -48,6 +49,9 @@ func (s *Service) export(ctx context.Context, c queueapi.Caller, call *apply.Fil
 		Service: s, caller: c, image: s.Image(), replicas: int(s.UsualReplicas(s.Image())), forMirror: call.ForMirror,
 		ofAMQP: map[string]*amqp.Queue{}, leftOut: map[string]bool{}, deadSources: map[string][]*cluster.Topic{},
 		added: map[string]bool{}, given: map[declared.Ref]bool{}, implied: map[declared.Ref][]declared.Thing{},
+	}
+	if call.WithHistory {
+		x.History = apply.History{IntervalStarts: map[string]int64{}, DeletedQueues: x.deletedQueues()}
 	}
 	if err := x.all(ctx); err != nil {
 		return none, err
@@ -165,11 +169,21 @@ func (x *exporting) schedules() error {
 		if x.addIfComplete(out) && s.Paused {
 			x.comment(out, declared.IsPaused)
 		}
+		if x.History.IntervalStarts != nil && s.Every != "" {
+			x.History.IntervalStarts[s.Name] = s.StartMillis
+		}
 		if len(out.Headers) < len(s.Message.Headers) {
 			x.comment(out, "repeats a header, and the file has only its last value")
 		}
 	}
 	return nil
+}
+
+// deletedQueues returns the deleted queues that the caller may know of.
+func (x *exporting) deletedQueues() []queueapi.Queue {
+	return slices.DeleteFunc(catalog.MarkedDeleted(x.image), func(q queueapi.Queue) bool {
+		return !x.Queues.May(x.caller, queueapi.Need{Op: queueapi.OpCount, Queue: q})
+	})
 }
 
 // staysStopped reports whether a mirror must not get a push or a schedule, because the promotion would give it a new owner

@@ -20,6 +20,7 @@ func (s *Service) declareSchedule(ctx context.Context, c queueapi.Caller, wanted
 	if err != nil {
 		return o, err
 	}
+	call.StartMillis = m.StartMillis
 	before, after, err := s.Queues.PlanSchedule(ctx, c, &call, m.Plans(declared.KindTopic))
 	if err != nil {
 		return o, err

@@ -105,3 +105,34 @@ func (p *Plan) otherSources(except string) map[string]bool {
 	}
 	return sources
 }
+
+// ReadApplied returns the records of the definitions that promotions have applied.
+func ReadApplied(image *cluster.Image) (all []mirrorwire.Applied, _ error) {
+	for key, d := range image.Definitions(mirrorwire.AppliedPrefix) {
+		var a mirrorwire.Applied
+		if err := json.Unmarshal([]byte(d.Value), &a); err != nil {
+			return nil, fmt.Errorf("read %s: %w", key, err)
+		}
+		all = append(all, a)
+	}
+	return all, nil
+}
+
+// StoreApplied plans Call.StoreApplied.
+func (p *Plan) StoreApplied(records []mirrorwire.Applied) error {
+	if !KeepsApplied(p.Image) {
+		return protocol.Errorf(kerr.UnsupportedVersion, "recording applied definitions needs feature level %d: finish the upgrade of this cluster", mirrorwire.AppliedLevel)
+	}
+	if len(records) > mirrorwire.MaxApplied {
+		return protocol.Errorf(kerr.InvalidRequest, "a call may record %d definitions, and this one has %d", mirrorwire.MaxApplied, len(records))
+	}
+	changes := make([]cluster.DefinitionChange, len(records))
+	for i, a := range records {
+		changes[i] = cluster.DefinitionChange{Key: mirrorwire.AppliedPrefix + a.Entry, Remove: len(a.Digests) == 0}
+		if !changes[i].Remove {
+			value, _ := json.Marshal(a) // marshalling this type cannot fail
+			changes[i].Value = string(value)
+		}
+	}
+	return p.add(&cluster.Define{ID: catalog.NewID(), Changes: changes})
+}

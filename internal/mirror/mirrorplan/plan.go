@@ -45,6 +45,11 @@ func KeepsExports(image *cluster.Image) bool {
 	return image.FeatureLevel() >= mirrorwire.ExportLevel
 }
 
+// KeepsApplied reports whether a cluster may store which definitions promotions have applied.
+func KeepsApplied(image *cluster.Image) bool {
+	return image.FeatureLevel() >= mirrorwire.AppliedLevel
+}
+
 // add adds all steps, or none.
 func (p *Plan) add(steps ...cluster.Command) error {
 	if err := p.Image.Validate(&cluster.Together{ID: 1, Steps: steps}); err != nil {

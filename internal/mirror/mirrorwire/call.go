@@ -44,6 +44,12 @@ type Call struct {
 	ReadExport  *ExportPart `json:"read_export,omitempty"`
 	// Remove deletes the copy of a temporary queue.
 	Remove *ID `json:"remove,omitempty"`
+
+	// ReadApplied and StoreApplied require a cluster that reports Answer.KeepsApplied.
+	ReadApplied  bool      `json:"read_applied,omitempty"`
+	StoreApplied []Applied `json:"store_applied,omitempty"`
+	// MarkDeleted is rejected by brokers older than 0.7.
+	MarkDeleted *DeletedQueue `json:"mark_deleted,omitempty"`
 }
 
 // List asks for a page of the mirrors that the user may describe, by name.
@@ -92,6 +98,13 @@ type Promote struct {
 	Complete bool `json:"complete,omitempty"`
 }
 
+// DeletedQueue is a queue that the source has deleted while keeping its topic.
+type DeletedQueue struct {
+	// Topic is the id of the mirror.
+	Topic ID     `json:"topic"`
+	Group string `json:"group"`
+}
+
 // Answer has a Failure, or the result of its Call.
 type Answer struct {
 	Failure *queuewire.Failure `json:"error,omitempty"`
@@ -108,6 +121,9 @@ type Answer struct {
 	KeepsAncestry bool `json:"keeps_ancestry,omitempty"`
 	// ReplacesJobs says that the cluster accepts queues that replace waiting jobs.
 	ReplacesJobs bool `json:"replaces_jobs,omitempty"`
+	// KeepsApplied says that the cluster has reached AppliedLevel.
+	KeepsApplied bool      `json:"keeps_applied,omitempty"`
+	Applied      []Applied `json:"applied,omitempty"`
 }
 
 // Mirror is a topic with its state, or why a call has failed for it.

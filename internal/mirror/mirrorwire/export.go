@@ -31,3 +31,23 @@ type ExportPart struct {
 	Number int    `json:"number,omitempty"`
 	Data   []byte `json:"data,omitempty"`
 }
+
+const (
+	// AppliedPrefix begins the key of an Applied. Its Entry follows.
+	AppliedPrefix = "mirror/applied/"
+	// AppliedLevel is the feature level from which a cluster stores what promotions have applied.
+	AppliedLevel = 14
+	// MaxApplied limits the length of Call.StoreApplied.
+	MaxApplied = 200
+)
+
+// Applied records that a promotion has set a definition. Once somebody changes the definition, it no longer has any of
+// the digests.
+type Applied struct {
+	// Entry is a digest of the definition's kind and name.
+	Entry string `json:"entry"`
+	// Source is the id of the cluster from which the definition came.
+	Source string `json:"source"`
+	// Digests has the digest of the contents, and during a promotion also the previous one. Storing none removes the record.
+	Digests []string `json:"digests"`
+}

@@ -2,10 +2,12 @@ package catalog
 
 import (
 	"cmp"
+	"maps"
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
@@ -58,4 +60,31 @@ func HostsAwaitingPromotion(image *cluster.Image) map[string]bool {
 		}
 	}
 	return hosts
+}
+
+// MarkedDeleted returns the queues that were deleted while their topics stayed.
+func MarkedDeleted(image *cluster.Image) (queues []queuewire.Queue) {
+	for key := range image.Definitions(deletedPrefix) {
+		topic, group, _ := strings.Cut(strings.TrimPrefix(key, deletedPrefix), "/")
+		if q := (queuewire.Queue{Topic: topic, Group: group}); topic != "" && WasDeleted(image, q) { // an endsKey has no topic
+			queues = append(queues, q)
+		}
+	}
+	return queues
+}
+
+// MarkDeleted leaves the same mark as Delete, unless the queue exists.
+func (p *Plan) MarkDeleted(t *cluster.Topic, group string) {
+	q := queuewire.Queue{Topic: t.Name, Group: group}
+	if p.Image.Queue(cluster.QueueKey(q)) != nil {
+		return
+	}
+	p.RestsOnGroup(group)
+	p.RestsOnTopic(t.Name)
+	if !HasQueues(p.Image, group) {
+		configs := map[string]string{setting.Reset: setting.ResetDeleted}
+		maps.Copy(configs, p.Image.GroupConfigs(group))
+		p.setGroupConfigs(group, configs)
+	}
+	p.Define(cluster.DefinitionChange{Key: deletedKey(q), Owners: []cluster.Owner{cluster.TopicOwner(t.ID)}})
 }

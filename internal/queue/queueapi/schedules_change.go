@@ -148,6 +148,9 @@ func (s *Service) declareSchedule(ctx context.Context, def *schedule.Stored, cal
 		if isNew {
 			def.TopicID, def.Partition = t.ID, number
 			def.Begin(now)
+			if call.StartMillis > 0 {
+				def.StartMillis = min(call.StartMillis, def.StartMillis)
+			}
 		}
 	}
 	def.Message = call.Message

@@ -32,6 +32,8 @@ type ScheduleCall struct {
 	// These are for CreateSchedule.
 	Rules   ScheduleRules   `json:"rules,omitzero"`
 	Message ScheduleMessage `json:"message,omitzero"`
+	// StartMillis is the time from which a new schedule counts its interval, or 0 for now. Only the node itself sets it.
+	StartMillis int64 `json:"-"`
 
 	After string `json:"after,omitempty"` // for ListSchedules: Schedules.Next of the page before
 }

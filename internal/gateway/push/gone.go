@@ -3,6 +3,8 @@ package push
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -18,13 +20,27 @@ const (
 	maxGoneJobs = maxOpenRequests
 )
 
-// goneState records that a queue's endpoint has responded with 410 Gone. It is stored in the metadata, so it survives a
-// failover.
+// goneState records that a queue's endpoint has responded with 410 Gone, or with another 4xx status while the secret
+// was unproven. It is stored in the metadata, so it survives a change of leader.
 type goneState struct {
 	// PausedAt is when the queue was paused, or zero if it has been resumed since.
 	PausedAt time.Time `json:"paused_at,omitzero"`
-	// Jobs lists the most recent jobs that received 410. Each job pauses the queue only once.
+	// Jobs lists the most recent jobs that received such a response. Each job pauses the queue only once.
 	Jobs []string `json:"jobs"`
+	// Status is the status code that the last of these jobs received, or zero for 410.
+	Status int `json:"status,omitempty"`
+}
+
+// problem explains why the queue was paused, and how to continue.
+func (g *goneState) problem(q queueapi.Queue) string {
+	job := g.Jobs[len(g.Jobs)-1]
+	at := g.PausedAt.Format(time.RFC3339)
+	if g.Status == 0 {
+		return fmt.Sprintf("the endpoint has answered 410 Gone to job %s at %s, so the queue was paused; to go on: fanfold queue resume %s", job, at, q.Args())
+	}
+	return fmt.Sprintf("the endpoint responded with %d to job %s at %s, and had accepted no job since the promotion, so the queue was paused. "+
+		"A mirror does not copy the push secret; if the endpoint verifies signatures, run: fanfold queue create %s --push-secret-file FILE; "+
+		"then run: fanfold queue resume %[4]s", g.Status, job, at, q.Args())
 }
 
 func goneKey(q queueapi.Queue) string { return gonePrefix + q.Topic + "/" + q.Group }
@@ -49,8 +65,8 @@ func (e *endpoint) storeGone(ctx context.Context, g goneState, version uint64, c
 	return err
 }
 
-// pauseFor pauses the queue after a 410 response for a job, unless the same job has already caused a pause.
-func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job) (before bool, _ error) {
+// pauseFor pauses the queue after a response to a job, unless the same job has already caused a pause.
+func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job, status int) (before bool, _ error) {
 	e.goneLock <- struct{}{}
 	defer func() { <-e.goneLock }()
 	name := queuewire.JobName{Topic: e.Queue.Topic, Partition: j.Partition, Offset: j.Offset}.String()
@@ -60,10 +76,14 @@ func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job) (before bool, 
 	}
 	g.Jobs = append(slices.Clone(g.Jobs[max(0, len(g.Jobs)-maxGoneJobs+1):]), name)
 	g.PausedAt = e.Queues.Now().UTC()
+	g.Status = status
+	if status == http.StatusGone {
+		g.Status = 0
+	}
 	return false, e.storeGone(ctx, g, version, map[string]string{setting.Paused: "true"})
 }
 
-// noteResumed records that the queue was resumed, so that a later pause is not attributed to the old 410 response.
+// noteResumed records that the queue was resumed, so that a later pause is not attributed to the old response.
 func (e *endpoint) noteResumed(ctx context.Context) error {
 	e.goneLock <- struct{}{}
 	defer func() { <-e.goneLock }()

@@ -66,8 +66,10 @@ type endpoint struct {
 	stop   context.CancelFunc
 	// resumed signals that the queue was resumed, so its waits must end. It has capacity 1.
 	resumed chan struct{}
-	// goneLock is held while the goneState is written. It is a channel of capacity 1.
+	// goneLock is held while the goneState or the mark of an unproven secret is written. It is a channel of capacity 1.
 	goneLock chan struct{}
+	// unprovenKey caches queueapi.UnprovenSecretKey, which is looked up after each request.
+	unprovenKey string
 
 	last, lastFailure atomic.Pointer[responseSummary]
 }
@@ -233,6 +235,7 @@ func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint
 	node, _ := p.queues.ThisRun()
 	caller.Agent = fmt.Sprint("node-", node)
 	e.goneLock = make(chan struct{}, 1)
+	e.unprovenKey = queueapi.UnprovenSecretKey(q)
 	e.last.Store(&responseSummary{})
 	e.lastFailure.Store(&responseSummary{})
 	e.Worker = NewWorker(WorkerConfig{
@@ -279,13 +282,13 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 		result.RetryAfter = max(result.RetryAfter, (timeout - took).Truncate(time.Second)) // the handler may still be at work
 		result.Time = result.RetryAfter
 	}
-	if got.Status == http.StatusGone && result.Kind == flow.Refused && p.queues.Definitions().PushTarget(e.Queue).URL == t.URL {
-		switch before, err := e.pauseFor(ctx, j); {
-		case before:
-			result.Kind = flow.Answered
-		case err != nil: // the next probe tries again
-			p.log.Warn("a queue cannot be paused after 410", "topic", e.Queue.Topic, "group", e.Queue.Group, "cause", err)
+	switch {
+	case result.Kind == flow.Succeeded:
+		if err := e.proveSecret(ctx); err != nil {
+			p.log.Warn("the first successful push after a promotion cannot be recorded", "topic", e.Queue.Topic, "group", e.Queue.Group, "cause", err)
 		}
+	case got.Status == http.StatusGone && result.Kind == flow.Refused, e.mayRejectSecret(got.Status, &result):
+		result.Kind = p.pauseAfter(ctx, e, j, &t, got.Status)
 	}
 	last := &responseSummary{text, p.queues.Now()}
 	e.last.Store(last)
@@ -300,6 +303,22 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 		}
 	}
 	return result
+}
+
+// pauseAfter pauses the queue because of a response from the given target. It returns flow.Refused, which costs the job
+// no attempt, unless the job has paused the queue before.
+func (p *Pusher) pauseAfter(ctx context.Context, e *endpoint, j *queueapi.Job, sentTo *queueapi.PushTarget, status int) flow.Kind {
+	if now := p.queues.Definitions().PushTarget(e.Queue); now.URL != sentTo.URL || now.Secret != sentTo.Secret {
+		return flow.Refused // the change may have fixed the cause
+	}
+	before, err := e.pauseFor(ctx, j, status)
+	if before {
+		return flow.Answered
+	}
+	if err != nil { // the next probe tries again
+		p.log.Warn("a queue cannot be paused after its endpoint's response", "topic", e.Queue.Topic, "group", e.Queue.Group, "status", status, "cause", err)
+	}
+	return flow.Refused
 }
 
 func labelOf(r Result) string {

@@ -20,8 +20,7 @@ func (e *endpoint) status() queuewire.PushStatus {
 	config := e.Queues.Config(e.Queue)
 	if config.Paused {
 		if g, _ := e.loadGone(e.Queues.Definitions()); !g.PausedAt.IsZero() {
-			s.Problem = fmt.Sprintf("the endpoint has answered 410 Gone to job %s at %s, so the queue was paused; to go on: fanfold queue resume %s",
-				g.Jobs[len(g.Jobs)-1], g.PausedAt.Format(time.RFC3339), e.Queue.Args())
+			s.Problem = g.problem(e.Queue)
 		}
 		return s
 	}

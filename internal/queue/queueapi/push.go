@@ -138,6 +138,7 @@ func (m *making) planPush() error {
 		return nil
 	}
 	m.tellPush(&before, &after)
+	m.planUnprovenSecret(&after)
 	if was, is := OwnerChange(has.RunAs, owner); owner != nil && before.URL != "" && was != is {
 		m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: "push owner", Before: was, After: is})
 	}

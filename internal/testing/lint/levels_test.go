@@ -19,6 +19,9 @@ var levelReaders = []string{
 
 	"internal/queue/mirror_ops.go",       // copies of the states of queues are new in 0.6
 	"internal/mirror/mirrorplan/plan.go", // the ancestry of a mirror's source is new in 0.6
+
+	"internal/queue/queueapi/push_unproven.go", // the mark of an unproven push secret is new in 0.7
+	"internal/backup/cuts/hold.go",             // the hold of a running cluster is new in 0.7
 }
 
 // A node serves only at node.ServingFeatureLevel or above. So other code needs a check only for a feature of a higher

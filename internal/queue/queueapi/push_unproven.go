@@ -1,0 +1,23 @@
+package queueapi
+
+import "slices"
+
+// A mirror does not copy push secrets, so the endpoint may not know the secret with which a promoted queue signs.
+// A secret that is set while the topic is a mirror is therefore marked as unproven, until the endpoint accepts a job.
+// The mark outlasts later changes of the secret, because the operator's correction may be wrong too.
+
+// unprovenSecretLevel is the feature level from which the mark is stored.
+const unprovenSecretLevel = 14
+
+// UnprovenSecretKey returns the key of the empty definition that marks a queue's push secret as unproven.
+func UnprovenSecretKey(q Queue) string { return "push-unproven/" + q.Topic + "/" + q.Group }
+
+// planUnprovenSecret sets the mark when a mirror's push changes, and removes the mark together with the push.
+func (m *making) planUnprovenSecret(after *PushTarget) {
+	change := Change{Key: UnprovenSecretKey(m.d.Queue), Remove: after.URL == ""}
+	_, marked := m.Before.Definition(change.Key)
+	needsMark := m.Before.IsMirror(m.d.Topic) && m.Before.FeatureLevel() >= unprovenSecretLevel
+	if change.Remove && marked || !change.Remove && needsMark {
+		m.d.Definitions = append(slices.Clip(m.d.Definitions), change)
+	}
+}

@@ -17,6 +17,7 @@ import (
 // auditedBackupCalls has the audit log's words for some verbs.
 var auditedBackupCalls = map[backupwire.Verb]string{
 	backupwire.Take: "take a backup", backupwire.Resume: "resume after a restore", backupwire.AdoptStore: "declare the tiered store lost",
+	backupwire.Hold: "put the cluster on hold",
 }
 
 // answerBackupCall adds the answer to a call about a backup to resp.

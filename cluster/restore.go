@@ -46,7 +46,7 @@ func (i *Image) Restored(clusterID string, nodes []Node) (*Image, error) {
 }
 
 // Hold says what a restored cluster does not do until a person resumes it. Otherwise a drill would call real
-// endpoints, and an old backup would empty itself.
+// endpoints, and an old backup would empty itself. `serve --hold` and `cluster hold` also set HoldAll.
 type Hold string
 
 // The holds. They are stored.
@@ -77,5 +77,5 @@ func (h Hold) Text() string {
 	case HoldPosts:
 		return "this cluster was restored from copies: it posts to no endpoint and fires no schedule until it is resumed"
 	}
-	return "this cluster was restored from a backup: it fires no schedule, and posts, expires and deletes nothing until it is resumed"
+	return "this cluster was restored from a backup or put on hold: it fires no schedule, and posts, expires and deletes nothing until it is resumed"
 }

@@ -30,6 +30,8 @@ var nodeDefinitions = []Definition{
 		Doc: "Whether nodes without TLS are refused if peer.tls.directory is set. Turn it off while the nodes of a running cluster get their certificates."},
 	{Name: "cluster.seeds", Type: List, NoDefault: true, Valid: seedAddresses, Group: groupNode, Own: true,
 		Doc: "The peer addresses of some nodes, the same list on all of them. New nodes find each other there, or their cluster. A node that belongs to a cluster no longer needs it."},
+	{Name: "start.hold", Type: Boolean, Default: "false", Group: groupNode, Own: true,
+		Doc: "Whether each start of this node puts the whole cluster on hold, which suspends pushes, schedules, expiry and retention until fanfold cluster resume. Removing the setting does not end a hold."},
 	{Name: "upgrade.hold", Type: Boolean, Default: "false", Group: groupNode, Own: true,
 		Doc: "Whether an upgrade waits for fanfold cluster finalize before it raises the feature level. Until then the nodes can go back to the previous release. The setting on any one node is enough, and removing it does not end a hold."},
 	{Name: "upgrade.gone.nodes", Type: List, NoDefault: true, Valid: nodeIDs, Group: groupNode, Own: true,

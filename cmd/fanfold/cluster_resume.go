@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
@@ -24,12 +26,12 @@ type resumeResult struct {
 func newClusterResume(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume",
-		Short: "Resume push, expiry and retention in a restored cluster",
+		Short: "Resume push, expiry and retention in a cluster on hold",
 		Long: `A restored cluster serves clients, but does not push to endpoints. If it was
 restored from a backup, expiry and retention are also suspended. This command
-resumes all three.
+resumes all three. It also ends the hold of "serve --hold" or "cluster hold".
 
-Run it when the restored cluster replaces the original, and never in a restore
+Run it once no other cluster runs the same jobs, and so never in a restore
 drill. Jobs and records that have expired in the meantime are removed, which
 cannot be undone. Use --dry-run to see how many.`,
 		Example: `  fanfold cluster resume --dry-run
@@ -74,5 +76,27 @@ func (a *app) resume(ctx context.Context, c *admin.Client, dryRun bool) (resumeR
 		fmt.Fprintf(a.stderr, "note: what is too old is removed now, and was not counted: %v\n", uncounted)
 	}
 	held := hold != cluster.NoHold
+	if err == nil && held {
+		a.warnOfStartHolds(ctx, c)
+	}
 	return resumeResult{Resumed: held && !dryRun, OnHold: held, DryRun: dryRun, Removes: removes}, err
+}
+
+// warnOfStartHolds reports the nodes whose next start may put the cluster on hold again. The warning is only a
+// reminder, so nodes that do not respond, or whose settings the user may not describe, are skipped.
+func (a *app) warnOfStartHolds(ctx context.Context, c *admin.Client) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	brokers, err := c.Admin.ListBrokers(ctx)
+	if err != nil {
+		return
+	}
+	described, _ := c.Admin.DescribeBrokerConfigs(ctx, brokers.NodeIDs()...)
+	for _, broker := range described {
+		for _, config := range broker.Configs {
+			if config.Key == node.StartHoldSetting && config.MaybeValue() == "true" {
+				fmt.Fprintf(a.stderr, "note: node %s was started with --hold (start.hold); make sure that its next start is without it, or the cluster is put on hold again\n", broker.Name)
+			}
+		}
+	}
 }

@@ -74,7 +74,7 @@ func (a *app) writeStatus(s *admin.Status) error {
 		state = a.outStyle.alert(units.Plural(int64(len(s.Problems)), "problem"))
 	}
 	if s.Hold != cluster.NoHold {
-		state += ", " + a.outStyle.alert("restored and not resumed")
+		state += ", " + a.outStyle.alert("on hold and not resumed")
 	}
 	risks := "none"
 	if len(s.Risks) > 0 {

@@ -70,6 +70,7 @@ func (a *app) promote(ctx context.Context, flags *fromFlags, choice mirror.Choic
 		return nil, err
 	}
 	defer target.Close()
+	a.noteHold(ctx, target)
 	mirrors, err := mirror.Promotable(ctx, target, choice, a.noteLine)
 	if err != nil {
 		return nil, err

@@ -245,7 +245,7 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 		fmt.Fprintf(out, "  AMQP 0-9-1       %s\n", r.amqpURL())
 	}
 	if hold := r.Node.Image().Hold().Text(); hold != "" {
-		fmt.Fprintf(out, "\n%s %s.\nIf this is no drill: %s cluster resume%s\n", a.outStyle.alert("On hold:"), hold, self, r.howToConnect())
+		fmt.Fprintf(out, "\n%s %s.\nOnce no other cluster runs the same jobs: %s cluster resume%s\n", a.outStyle.alert("On hold:"), hold, self, r.howToConnect())
 	}
 	if image := r.Node.Image(); featurelevel.IsHeld(image) {
 		fmt.Fprintf(out, "\n%s the feature level is held at %d, so you can still go back to %s.\nTo finish, upgrade all nodes and run: %s cluster finalize%s\n",

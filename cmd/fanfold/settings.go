@@ -50,8 +50,12 @@ var namedSettings = []struct{ flag, config, usage string }{
 	{"amqp", "amqp.listener", "serve RabbitMQ (AMQP 0-9-1) clients at `HOST:PORT`"},
 	{"node-id", "node.id", "this node's id: a `NUMBER`, or 'hostname' to use the number that ends the host name, as in fanfold-2"},
 	{"rack", "broker.rack", "`NAME` of this node's rack or zone; replicas are spread across racks"},
+	{holdFlag, node.StartHoldSetting, "suspend the cluster's pushes, schedules, expiry and retention until \"fanfold cluster resume\""},
 	{goneNodesFlag, "upgrade.gone.nodes", "`ID,...` of nodes that are gone for good, to upgrade a cluster older than 0.5 without them"},
 }
+
+// holdFlag takes no value.
+const holdFlag = "hold"
 
 // goneNodesFlag may be repeated, because an operator learns of such nodes one at a time.
 const goneNodesFlag = "gone-nodes"
@@ -84,12 +88,15 @@ func (f *settingsFlags) addNamed(flags *pflag.FlagSet, flag string) {
 	for _, n := range namedSettings {
 		if n.flag == flag {
 			def, _ := configs.Find(configs.Broker, n.config)
-			if n.flag == goneNodesFlag {
+			switch n.flag {
+			case goneNodesFlag:
 				flags.Var(new(joinedFlag), n.flag, n.usage)
-			} else {
+			case holdFlag:
+				flags.Bool(n.flag, false, n.usage)
+			default:
 				flags.String(n.flag, "", n.usage+presetOf(def))
+				flags.Lookup(n.flag).NoOptDefVal = usualAddresses[n.flag]
 			}
-			flags.Lookup(n.flag).NoOptDefVal = usualAddresses[n.flag]
 			f.named[n.flag] = n.config
 		}
 	}

@@ -134,7 +134,7 @@ func (s *Status) judgeFilled() {
 func (s *Status) takeNotes(v *Cluster) {
 	s.Hold = v.hold
 	if v.hold != cluster.NoHold {
-		s.note("if it takes the original's place, and is no drill: fanfold cluster resume", "%s", v.hold.Text())
+		s.note("once no other cluster runs the same jobs: fanfold cluster resume", "%s", v.hold.Text())
 	}
 	for _, n := range v.nodes {
 		if n.Up && n.noSeeds {

@@ -72,6 +72,11 @@ func insist(ctx context.Context, c *admin.Client, call backupwire.Call, use func
 	}
 }
 
+// Hold gives a running cluster the hold of a restored one.
+func Hold(ctx context.Context, c *admin.Client) error {
+	return insist(ctx, c, backupwire.Call{Verb: backupwire.Hold}, func(*backupwire.Answer) error { return nil })
+}
+
 // Resume ends the hold of a restored cluster, and returns which it was.
 func Resume(ctx context.Context, c *admin.Client) (ended cluster.Hold, _ error) {
 	err := insist(ctx, c, backupwire.Call{Verb: backupwire.Resume}, func(a *backupwire.Answer) error {

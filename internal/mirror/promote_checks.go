@@ -254,8 +254,8 @@ func (p *promotion) checkWorkers(ctx context.Context, topic string) error {
 		case ofSNS && (q.Paused || p.queuesOf(topic)[0].Unfinished == 0):
 		case ofSNS:
 			return errors.New("SNS still delivers its messages at the source: wait for that, or pause the queue there")
-		case q.Push != nil && !q.Paused:
-			return errors.New("the source still posts its jobs, which would run in both clusters: pause the queue there first")
+		case q.Push != nil && !q.Paused && !p.source.isOnHold(ctx):
+			return errors.New("the source still posts its jobs, which would run in both clusters: pause the queue there first, or run fanfold cluster hold there")
 		case q.Push == nil && (q.NumWorkers > 0 || q.State == "Stable"):
 			return fmt.Errorf("%s still has %s at the source, so jobs would run in both clusters: stop them first. One that uses HTTP or SQS counts for a minute after its last call",
 				q.Key(), units.Plural(int64(max(q.NumWorkers, 1)), "worker"))

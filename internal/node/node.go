@@ -243,6 +243,9 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.holdCopy(ctx); err != nil {
 		return err
 	}
+	if err := n.holdAtStart(ctx); err != nil {
+		return err
+	}
 	n.startClock(ctx)
 	n.openTiering(settings.Tiering)
 	n.removeOrphans()

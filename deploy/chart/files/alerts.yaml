@@ -49,8 +49,8 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "A restored cluster was not resumed"
-          description: "It posts nothing, and may delete nothing. If it is no drill, run fanfold cluster resume."
+          summary: "A cluster is still on hold"
+          description: "It posts nothing, and may delete nothing. Once no other cluster runs the same jobs, run fanfold cluster resume."
 
       - alert: FanfoldNodeDown
         expr: up{job="fanfold"} == 0

@@ -45,6 +45,7 @@ const (
 	Renew    Verb = "renew"    // the lease
 	End      Verb = "end"      // the node lets the cut go
 	Done     Verb = "done"     // the cluster notes the time of a whole backup
+	Hold     Verb = "hold"     // the cluster begins a hold
 	Resume   Verb = "resume"   // the cluster ends its hold
 
 	// With these a cluster goes on in a tiered store that lacks its mark, or the newest upload of a partition.

@@ -9,7 +9,7 @@ import (
 var (
 	ageMetric  = prometheus.NewDesc("fanfold_backup_age_seconds", "Age of the cluster's newest whole backup; -1 if it has had none.", nil, nil)
 	keptMetric = prometheus.NewDesc("fanfold_backups_running", "Backups for which this node keeps files.", nil, nil)
-	heldMetric = prometheus.NewDesc("fanfold_cluster_held", "1 if the cluster was restored and nobody has resumed it.", nil, nil)
+	heldMetric = prometheus.NewDesc("fanfold_cluster_held", "1 if the cluster was restored or put on hold, and nobody has resumed it.", nil, nil)
 )
 
 type collector struct{ s *Service }

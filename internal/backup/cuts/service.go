@@ -72,6 +72,8 @@ func (s *Service) Answer(ctx context.Context, c backupwire.Call) (a backupwire.A
 		s.end(c.Cut)
 	case backupwire.Done:
 		err = s.done(ctx, c.Time)
+	case backupwire.Hold:
+		err = s.holdCluster(ctx)
 	case backupwire.Resume:
 		a.Ended, err = s.resume(ctx)
 	case backupwire.MarkStore, backupwire.FindMark, backupwire.AdoptStore:

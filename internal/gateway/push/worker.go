@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/gateway/push/flow"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
@@ -81,11 +82,10 @@ func NewWorker(cfg WorkerConfig) *Worker {
 }
 
 // Run takes jobs until the taking context ends, and returns once their requests have finished. Open requests are cut
-// off when the posting context ends. In a restored cluster, Run first waits for the cluster to be resumed.
+// off when the posting context ends. While the cluster is on hold, Run starts no requests.
 func (w *Worker) Run(taking, posting context.Context) {
 	defer w.tasks.Wait()
-	w.Queues.AwaitResume(taking)
-	for failures := 0; taking.Err() == nil; {
+	for failures := 0; taking.Err() == nil && w.Queues.AwaitResume(taking); {
 		room, look, pause := w.nextTake()
 		if room == 0 && !look {
 			wait.OrWake(taking, min(pause, time.Second), w.changed)
@@ -108,6 +108,8 @@ func (w *Worker) Run(taking, posting context.Context) {
 		}
 		switch {
 		case len(jobs) > 0 && limits != w.limits(): // the limits changed during the wait, so the lease may be too short
+			w.giveBack(taking, jobs)
+		case len(jobs) > 0 && w.Queues.Definitions().Hold() != cluster.NoHold: // the hold began during the wait
 			w.giveBack(taking, jobs)
 		case len(jobs) > 0:
 			w.start(taking, posting, jobs, limits)

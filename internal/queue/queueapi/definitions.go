@@ -69,8 +69,8 @@ func (d Definitions) Hold() cluster.Hold { return d.image.Hold() }
 // IsMirror reports whether a topic's jobs are still those of another cluster.
 func (d Definitions) IsMirror(topic string) bool { return d.image.IsMirror(topic) }
 
-// AwaitResume waits until the cluster has no hold. It returns false if ctx ends first. A cluster that serves never
-// gets a hold again.
+// AwaitResume waits until the cluster has no hold. It returns false if ctx ends first. A new hold can begin
+// at any time.
 func (s *Service) AwaitResume(ctx context.Context) bool {
 	for {
 		changed := s.Changed()

@@ -75,7 +75,7 @@ func (s *Scheduler) Answer(ctx context.Context, req peercall.ScheduleRequest, _ 
 func heldBy(image *cluster.Image, topic string) string {
 	switch {
 	case image.Hold() != cluster.NoHold:
-		return "this cluster was restored, and fires no schedule until the cluster is resumed"
+		return "this cluster was restored or put on hold, and fires no schedule until the cluster is resumed"
 	case image.IsMirror(topic):
 		return "its topic is a mirror, and gets no jobs from schedules until it is promoted"
 	}

@@ -298,6 +298,7 @@ var clusterRows = []row{
 	{"backup create, backup verify, cluster resume (newer)", "alter cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}", `Backup \d+`), command("backup verify {folder}", "is whole"), command("cluster resume", "holds nothing back"),
 	}},
+	{"cluster hold (unreleased)", "alter cluster", well, steps{command("cluster hold", "on hold"), command("cluster resume", "is resumed")}},
 	{"backup keygen, backup create (the role, encrypted) (newer)", "read cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup keygen {folder}/key", "(?P<public>age1\\w+)"), command("backup create {folder} --encrypt-to {public}", `Backup \d+`),
 		command("backup verify {folder} --identity {folder}/key", "is whole"),

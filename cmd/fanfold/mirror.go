@@ -41,7 +41,7 @@ flags for the source begin with --from.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: groupOf,
 	})
-	cmd.AddCommand(newMirrorCheck(a), newMirrorRun(a), newMirrorStatus(a), newMirrorPromote(a))
+	cmd.AddCommand(newMirrorCheck(a), newMirrorRun(a), newMirrorStatus(a), newMirrorPromote(a), newMirrorReverse(a))
 	return cmd
 }
 

@@ -77,6 +77,7 @@ var jsonOutputs = map[string]any{
 	"log verify":                  []verified{},
 	"mirror check":                mirror.Checked{},
 	"mirror promote":              []mirror.Promoted{},
+	"mirror reverse":              mirror.Reversal{},
 	"mirror status":               mirror.Status{},
 	"outbox status":               outbox.Status{},
 	"produce":                     records.Summary{},

@@ -54,6 +54,10 @@ var mirrorRows = []row{
 			command("mirror promote @ --quiet-for 100ms"+from, "@ is promoted", "!not applied")),
 		spread, asAdmin(command("schedule list", "@-tick")),
 	}},
+	{"mirror reverse (unreleased)", toMirror, all(startSource, atSource(readerAtSource), failedOver), steps{
+		command("mirror reverse @ --yes --save-to {folder}"+from, "uncopied records of @", "Replaced 1 topic"),
+		spread, command("mirror status @", `@ +{source} +1 `),
+	}},
 	{"mirror status", "describe topic @; describe group @; describe group @-g", source, steps{
 		asAdminMirroring(copied, spread, command("mirror status", `@ +{source} +1 `, `@-g +@ +ready`, "!dlq.@")),
 	}},
@@ -93,26 +97,35 @@ func startSource(c *caller) error {
 	return atSource(soon(command("user list", "admin")))(c)
 }
 
+// failedOver creates the topic @, and promotes its copy at {source}. The topic then gets a record that is not copied.
+func failedOver(c *caller) error {
+	back := fmt.Sprintf(" --from %s --from-user admin --from-password-file %s --from-tls-ca {authority}", c.at.kafka, filepath.Join(c.dir, "password"))
+	copyAndPromote := func(c *caller) error {
+		return runDuring(*c, "mirror run @"+back, c, steps{soon(command("mirror status @", "in sync")), command("mirror promote @ --quiet-for 100ms" + back)})
+	}
+	return all(backupFolder, command("topic create @ -p 1"), spread, atSource(copyAndPromote), command("produce @"))(c)
+}
+
 func atSource(list ...step) step {
 	return func(c *caller) error { return c.via(ports{kafka: c.values["source"]}, all(list...)) }
 }
 
 // whileMirroring has the caller run a mirror during some steps.
 func whileMirroring(list ...step) step {
-	return func(c *caller) error { return mirrorDuring(*c, c, list) }
+	return func(c *caller) error { return runDuring(*c, "mirror run"+from, c, list) }
 }
 
 // asAdminMirroring is the same with a mirror of the administrator.
 func asAdminMirroring(list ...step) step {
-	return func(c *caller) error { return mirrorDuring(*c.administrator(), c, list) }
+	return func(c *caller) error { return runDuring(*c.administrator(), "mirror run"+from, c, list) }
 }
 
-func mirrorDuring(runner caller, c *caller, list steps) error {
+func runDuring(runner caller, line string, c *caller, list steps) error {
 	ctx, stop := context.WithCancel(c.ctx)
 	runner.ctx = ctx
 	runner.values = maps.Clone(c.values)
 	ended := make(chan error, 1)
-	go func() { ended <- command("mirror run" + from)(&runner) }()
+	go func() { ended <- command(line)(&runner) }()
 	err := all(list...)(c)
 	stop()
 	if output := <-ended; err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/admin"
@@ -87,6 +88,9 @@ func (a *app) resume(ctx context.Context, c *admin.Client, dryRun bool) (resumeR
 func (a *app) warnOfStartHolds(ctx context.Context, c *admin.Client) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+	if may, _ := admin.MayOnCluster(ctx, c, kmsg.ACLOperationDescribeConfigs); !may {
+		return
+	}
 	brokers, err := c.Admin.ListBrokers(ctx)
 	if err != nil {
 		return

@@ -18,13 +18,19 @@ func lacks(operations int32, op kmsg.ACLOperation) bool {
 
 // mayDescribeCluster is true if the brokers answer, and do not say that the client lacks this right.
 func mayDescribeCluster(ctx context.Context, c *Client) (bool, error) {
+	return MayOnCluster(ctx, c, kmsg.ACLOperationDescribe)
+}
+
+// MayOnCluster reports whether the client has a permission on the cluster. Checking before an optional request keeps
+// a denial out of the audit log.
+func MayOnCluster(ctx context.Context, c *Client, op kmsg.ACLOperation) (bool, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, c.Client)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	return err == nil && !lacks(resp.ClusterAuthorizedOperations, kmsg.ACLOperationDescribe), c.Explain(ctx, "ask for the rights to the cluster", err)
+	return err == nil && !lacks(resp.ClusterAuthorizedOperations, op), c.Explain(ctx, "ask for the rights to the cluster", err)
 }
 
 // topicsWithout returns those of the topics for which the brokers say that the client lacks a right.

@@ -7,6 +7,9 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
 )
 
@@ -14,10 +17,16 @@ import (
 // or lacks. These definitions belong to no topic, so they survive a reversal, and may override the source's values at
 // the next promotion. Only the operator knows whether a difference is intended.
 func (m *Mirror) divergedDefinitions(ctx context.Context) (notes []string) {
+	const notCompared = "the policies, exchanges and SNS topics of the two clusters were not compared: "
+	for _, c := range []*cluster{m.source, m.target} {
+		if may, err := admin.MayOnCluster(ctx, c.Client, kmsg.ACLOperationDescribe); err == nil && !may {
+			return []string{notCompared + "that needs the permission to describe " + c.title}
+		}
+	}
 	theirs, sourceErr := m.source.export(ctx)
 	ours, targetErr := m.target.export(ctx)
 	if err := cmp.Or(sourceErr, targetErr); err != nil {
-		return []string{"the policies, exchanges and SNS topics of the two clusters were not compared: " + err.Error()}
+		return []string{notCompared + err.Error()}
 	}
 	inSource := map[string][]byte{}
 	for _, e := range theirs.File.Entries() {

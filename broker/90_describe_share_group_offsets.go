@@ -94,7 +94,7 @@ func (s *Server) describeShareOffsets(ctx, electing context.Context, g kmsg.Desc
 			k := share.Key{Group: g.GroupID, Topic: t.ID, Partition: number}
 			wg.Go(func() {
 				if partial {
-					if err := s.queues.AwaitElection(electing, k); err != nil {
+					if err := s.queues.AwaitProgressLeaders(electing, k); err != nil {
 						s.shareOffsetFailed(p, err)
 						return
 					}

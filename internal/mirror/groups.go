@@ -113,17 +113,18 @@ func (m *Mirror) syncReaders(ctx context.Context, dryRun bool) {
 		listed = withReported(listed, f)
 	}
 	isQueue := func(g admin.ListedGroup) bool { return g.Type == "share" || g.ProtocolType == "share" }
-	m.findQueues(ctx, r, slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !isQueue(g) }))
+	// Groups come first, because some brokers block the connection while they wait for a queue's missing leader.
+	groups := m.readGroups(ctx, r, slices.DeleteFunc(slices.Clone(listed), isQueue))
+	if len(groups) > 0 {
+		m.writeGroups(ctx, f, groups, dryRun)
+	}
+	m.findQueues(ctx, r, slices.DeleteFunc(listed, func(g admin.ListedGroup) bool { return !isQueue(g) }))
 	for name := range r.topics {
 		if mirror := f.mirrors[name]; r.failure != nil || !m.allMatch(mirror) { // a restored source may have lost queues
 			r.queues[name] = withEarlier(r.queues[name], mirror.Progress.Queues)
 		}
 	}
 	m.addQueueConfigs(ctx, f, r)
-	groups := m.readGroups(ctx, r, slices.DeleteFunc(listed, isQueue))
-	if len(groups) > 0 {
-		m.writeGroups(ctx, f, groups, dryRun)
-	}
 	for _, g := range groups {
 		topics := map[string]bool{}
 		for p := range g.offsets {

@@ -304,6 +304,19 @@ func (s *Service) AwaitElection(ctx context.Context, k share.Key) error {
 	return nil
 }
 
+// AwaitProgressLeaders is AwaitElection for both leaders that Progress asks: that of the records, and that of the state.
+func (s *Service) AwaitProgressLeaders(ctx context.Context, k share.Key) error {
+	states := s.node.Image().Topic(StateTopic)
+	if err := s.AwaitElection(ctx, k); err != nil || states == nil {
+		return err
+	}
+	number := int32(StatePartitionOf(states, k))
+	if s.AwaitElection(ctx, share.Key{Topic: states.ID, Partition: number}) != nil {
+		return protocol.Errorf(kerr.LeaderNotAvailable, "its state is in partition %d of %s, which has no leader; start the nodes that are down", number, StateTopic)
+	}
+	return nil
+}
+
 // GroupState returns the state of a share group. It is empty if the group's coordinator does not answer, or has
 // no leader until electing ends.
 func (s *Service) GroupState(ctx, electing context.Context, group string) string {

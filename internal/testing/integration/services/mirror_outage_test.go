@@ -3,6 +3,7 @@
 package services_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/mirror"
@@ -184,6 +186,45 @@ func TestMirrorCountsNoGapAsRecords(t *testing.T) {
 		stop()
 		if got := r.statusOf("jobs").Lag; got > 3 {
 			t.Errorf("the lag is %d", got)
+		}
+	})
+}
+
+// With two of five nodes down, some coordinators and some stores of queue states have no leader either.
+func TestLeaderlessCoordinatorsDoNotStopOtherOffsets(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		source := simtest.Config{Seed: longtest.Seed(t), Nodes: 5, Static: map[string]string{"offsets.topic.num.partitions": "5"}}
+		r := &mirrorRig{t: t, source: simrig.Start(t, nil, source), target: startRegion(t)}
+		defer r.source.Mend()
+		_, err := r.source.Client.Admin.CreateTopic(t.Context(), 1, 5, nil, "orders")
+		must(t, err)
+		must(t, write(r.source.Client, t, "orders", 0, "a", "b"))
+		groups := []string{"a", "b", "c", "d", "e"}
+		for _, name := range groups {
+			commitAt(r.source, name, 1)
+			r.source.Call(http.MethodPut, "queues/jobs-"+name, `{"partitions":2}`)
+		}
+		r.run(r.config())
+		r.awaitDefinitions("orders")
+		for _, replica := range r.source.Node(1).Local().Image().Topic(queue.StateTopic).Partitions[0].Replicas[:2] {
+			r.source.Node(replica.Node).Kill(crashfs.DropAll, true)
+		}
+		r.source.Pass(20 * time.Second)
+		client := r.source.Connect()
+		groups = slices.DeleteFunc(groups, func(group string) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return client.Admin.CommitAllOffsets(ctx, group, kadm.Offsets{"orders": {0: {Topic: "orders", At: 2}}}) != nil
+		})
+		r.source.Pass(40 * time.Second)
+		if len(groups) == 0 || slices.ContainsFunc(groups, func(group string) bool { return committedAt(r.target, group).At != 2 }) {
+			t.Errorf("the offsets of %q are not copied: %+v", groups, r.status().Groups)
+		}
+		began := time.Now()
+		r.check()
+		if took := time.Since(began); took > 8*time.Second {
+			t.Errorf("a check took %v, so a request has timed out", took)
 		}
 	})
 }

@@ -32,7 +32,7 @@ dead-letter topics. If a check fails, nothing is promoted unless you use
 
 From a Fanfold source, it also applies queue settings, schedules, pushes, and
 SQS, SNS and AMQP definitions. Values that are explicitly set in the destination
-take precedence.
+take precedence, unless an earlier promotion has set them.
 
 The command uses the same source address as "mirror run", but you must pass the
 source's credentials again. If the source is lost, --force promotes the data

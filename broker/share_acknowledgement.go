@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -40,6 +41,12 @@ func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Ac
 			flags.notAlone = true
 		case queuewire.TagError:
 			a.Options.Error, _, _ = queuewire.CutError(value) // the schema has checked this already
+		case queuewire.TagResult:
+			report := queuewire.ReadResultReport(&kbin.Reader{Src: value})
+			a.Options.Result = report
+			if first != last && (report.Value != "" || report.ValueError != "") {
+				wrong = "an acknowledgement with a result value must be for a single record"
+			}
 		case queuewire.TagRan:
 			if !asDuration(value, queuewire.MaxRan, &a.Options.Ran) {
 				wrong = "a record can have run from 0 ms to 400 days"

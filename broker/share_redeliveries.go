@@ -11,18 +11,22 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// encode lays out the response. The few responses that have redeliveries or a loss limit get their last section, the tagged fields,
+// encode lays out the response. The few responses that have redeliveries, a loss limit or a request for results get their last section, the tagged fields,
 // from here, because the encoder is a public package that knows nothing of queues.
 func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	redeliveries := f.redeliveries()
 	lossLimit := f.lossLimit()
-	if len(redeliveries) == 0 && lossLimit == 0 {
+	keepsResults := f.keepsResults()
+	if len(redeliveries) == 0 && lossLimit == 0 && !keepsResults {
 		chunks, _, err := f.encoder.Encode(h, &f.answer)
 		return chunks, err
 	}
 	var tags kmsg.Tags
 	if len(redeliveries) > 0 {
 		tags.Set(queuewire.TagRedeliveries, redeliveries)
+	}
+	if keepsResults {
+		queuewire.SetKeepsResults(&tags)
 	}
 	queuewire.SetLossLimit(&tags, lossLimit)
 	queuewire.SetMaxRunning(&tags, units.Millis(f.answer.MaxRunningMillis))
@@ -37,6 +41,16 @@ func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	fields := tags.AppendEach(nil)
 	binary.BigEndian.PutUint32(chunks[0].Bytes, uint32(frameBytes+len(fields)-protocol.SizeBytes))
 	return append(chunks, protocol.Chunk{Bytes: fields, Tag: -1}), nil
+}
+
+// keepsResults reports whether the member should report the results of the records in this response.
+func (f *shareFetchCall) keepsResults() bool {
+	for i := range f.items {
+		if f.items[i].taken.KeepsResults {
+			return f.reportsStarts
+		}
+	}
+	return false
 }
 
 // lossLimit returns the value for queuewire.SetLossLimit.

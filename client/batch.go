@@ -108,6 +108,9 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		}
 		end(err)
 	}()
+	for _, m := range batch {
+		m.in.result.start()
+	}
 	failed := handler(ctx, batch)
 	returned = true
 	cancelled := errors.Is(context.Cause(ctx), ErrCancelled)

@@ -71,17 +71,19 @@ type Client struct {
 	free          stack // of messages to use next
 	used          stack // of messages that are stored; it becomes free when that one is empty
 
-	security    []kgo.Opt
-	rotation    rotation
-	room        room
-	givenUp     atomic.Int64 // messages on their way whose callers have got ErrUncertain
-	closed      atomic.Bool
-	remade      remade
-	contact     firstContact
-	transactors transactors
-	ignored     ignoredFields
-	duplicates  queuewire.DuplicateFinder
-	ancestries  ancestries
+	security       []kgo.Opt
+	rotation       rotation
+	room           room
+	givenUp        atomic.Int64 // messages on their way whose callers have got ErrUncertain
+	closed         atomic.Bool
+	remade         remade
+	contact        firstContact
+	transactors    transactors
+	ignored        ignoredFields
+	duplicates     queuewire.DuplicateFinder
+	ancestries     ancestries
+	waiters        waitConnections
+	resultWarnings sync.Map // the queues for which warnOfLostResult has logged
 
 	versionChecked atomic.Bool // see checkVersion
 }
@@ -171,6 +173,7 @@ func (c *Client) Close() error {
 	c.ignored.close(c.contact.made.Load())
 	c.closed.Store(true)
 	c.remade.close()
+	c.waiters.close()
 	c.producer.Close()
 	c.contact.once.Do(func() {}) // it does not begin any more
 	c.contact.over.Wait()

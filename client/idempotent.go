@@ -31,6 +31,7 @@ type Store interface {
 func Idempotent(store Store, handler Handler) Handler {
 	_, inMemory := store.(*MemoryStore)
 	return func(ctx context.Context, m *Message) error {
+		m.pendingResult().withdraw() // a skipped repeat must not replace the result of the run that did the work
 		topicIDs, err := m.topicIDs(ctx)
 		if err != nil {
 			return err
@@ -43,6 +44,7 @@ func Idempotent(store Store, handler Handler) Handler {
 		}
 		givenBack := false
 		err = store.Once(ctx, marks[0], func(ctx context.Context) error {
+			m.pendingResult().start()
 			err := handler(ctx, m)
 			if givenBack = err == nil && (m.givenBack() || m.isUndone()); givenBack {
 				return errNoMark

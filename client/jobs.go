@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
@@ -35,8 +36,8 @@ func (c *Client) PublishJob(ctx context.Context, m Message) (name string, _ erro
 // JobState is what one group does with a job.
 type JobState struct {
 	Group string
-	// State is ready, locked, delayed, blocked, dead or finished. Nothing more is known of a finished job:
-	// it may be done, cancelled or purged. It is unknown while the broker cannot tell dead from finished; ask again.
+	// State is ready, locked, delayed, blocked, dead or finished. A finished job
+	// may be done, cancelled or purged: see [Job.Result]. It is unknown while the broker cannot tell dead from finished; ask again.
 	State       string
 	Deliveries  int
 	Until       time.Time // when its lock or its delay ends; zero: it has none
@@ -55,6 +56,8 @@ type Job struct {
 	Message *Message
 	Others  []JobState // in the other queues of its topic; only [Jobs.Get] tells them
 	Notes   []string   // what could not be found out
+	// Result is set by [Jobs.Get] if the job has succeeded, and its queue still has the result.
+	Result *Result
 }
 
 // Jobs shows, changes and redrives the jobs of one group. To show and to find jobs, a user needs the rights of
@@ -160,11 +163,20 @@ func (j Jobs) Find(ctx context.Context, queue string, s Search) (*Found, error) 
 	return found, nil
 }
 
-func (j Jobs) call(ctx context.Context, name string, call queuewire.JobCall) (_ *Job, err error) {
-	if call.Name, err = queuewire.ParseJobName(name); err != nil {
+// selectJob sets the fields of a call that select its job. Only lookups accept a handle, because only they check it.
+func (j Jobs) selectJob(call *queuewire.JobCall, name string) (err error) {
+	if call.Action == queuewire.ShowJob || call.Action == queuewire.WaitForJob {
+		name, call.Identity = queuewire.CutIdentity(name)
+	}
+	call.Name, err = queuewire.ParseJobName(name)
+	call.Group = cmp.Or(j.group, call.Name.Topic)
+	return err
+}
+
+func (j Jobs) call(ctx context.Context, name string, call queuewire.JobCall) (*Job, error) {
+	if err := j.selectJob(&call, name); err != nil {
 		return nil, err
 	}
-	call.Group = cmp.Or(j.group, call.Name.Topic)
 	a, err := j.ask(ctx, queuewire.Call{Job: &call})
 	switch {
 	case err == nil:
@@ -194,11 +206,15 @@ func (j Jobs) ask(ctx context.Context, call queuewire.Call) (*queuewire.Answer, 
 
 // call asks any broker. unknown is the error if the brokers take no such calls.
 func (c *Client) call(ctx context.Context, call queuewire.Call, unknown string) (*queuewire.Answer, error) {
+	return c.callOver(ctx, c.producer, call, unknown)
+}
+
+func (c *Client) callOver(ctx context.Context, to *kgo.Client, call queuewire.Call, unknown string) (*queuewire.Answer, error) {
 	if err := c.checkVersion(ctx, c.producer); err != nil {
 		return nil, c.dials.explain(err)
 	}
 	call.TimeoutMillis = jobCallMillis
-	switch a, err := call.Ask(ctx, c.producer); {
+	switch a, err := call.Ask(ctx, to); {
 	case err != nil:
 		return nil, c.dials.explain(err)
 	case a == nil:
@@ -211,7 +227,7 @@ func (c *Client) call(ctx context.Context, call queuewire.Call, unknown string) 
 }
 
 func jobOf(w *queuewire.Job) *Job {
-	j := &Job{Name: w.Name.String(), JobState: jobStateOf(&w.JobState), Notes: w.Notes}
+	j := &Job{Name: w.Name.String(), JobState: jobStateOf(&w.JobState), Notes: w.Notes, Result: resultOf(w.Result)}
 	for i := range w.Others {
 		j.Others = append(j.Others, jobStateOf(&w.Others[i]))
 	}

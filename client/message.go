@@ -60,13 +60,14 @@ type incoming struct {
 	source source
 	at     int64 // the offset
 	tries  int32
-	state  atomic.Uint32 // one of the constants
-	said   *verdict      // nil: accept. It is set in the state deciding, and read from decided on
-	kept   time.Duration // the end of a lock that was extended by itself, from when the message came; guarded by the source
-	delay  *byte         // where the value of its header fanfold.deliver.after begins; nil: it came without
-	undone atomic.Uint32 // 1 after AckWith has failed, or if it was released or rejected after it was lost
-	hadID  bool          // it came with an ID
-	urgent bool          // it came with a priority above 0
+	state  atomic.Uint32  // one of the constants
+	result *pendingResult // nil: its queue keeps no results
+	said   *verdict       // nil: accept without a result. It is set in the state deciding, and read from decided on
+	kept   time.Duration  // the end of a lock that was extended by itself, from when the message came; guarded by the source
+	delay  *byte          // where the value of its header fanfold.deliver.after begins; nil: it came without
+	undone atomic.Uint32  // 1 after AckWith has failed, or if it was released or rejected after it was lost
+	hadID  bool           // it came with an ID
+	urgent bool           // it came with a priority above 0
 
 	unsnoozed bool          // its snooze was sent as a release; guarded by the source
 	stop      atomic.Uint32 // an index in stops
@@ -115,11 +116,12 @@ const (
 // verdict is what a worker says about a message.
 type verdict struct {
 	kind    kind
-	company company             // of renew
-	delay   time.Duration       // of release and snooze; 0: as the group has it; atOnce, notStarted, interrupted: none
-	reason  string              // of release and reject
-	failure *queuewire.JobError // of release and reject, for the history; nil: the reason says everything
-	in      *transaction        // of acceptIn
+	company company                 // of renew
+	delay   time.Duration           // of release and snooze; 0: as the group has it; atOnce, notStarted, interrupted: none
+	reason  string                  // of release and reject
+	failure *queuewire.JobError     // of release and reject, for the history; nil: the reason says everything
+	in      *transaction            // of acceptIn
+	result  *queuewire.ResultReport // of accept; nil: the broker records none
 }
 
 // company is what a renewal says about the other messages of the process (isolation.go). Most renewals say nothing.
@@ -254,6 +256,9 @@ func (m *Message) isUndone() bool { return m.in != nil && m.in.undone.Load() == 
 func (m *Message) decide(v verdict) bool { return m.in != nil && m.in.decide(v) }
 
 func (m *incoming) decide(v verdict) bool {
+	if v.kind == accept && v.result == nil && m.result != nil {
+		v.result = m.result.report()
+	}
 	for {
 		now := m.state.Load()
 		if now > given {
@@ -262,7 +267,7 @@ func (m *incoming) decide(v verdict) bool {
 			}
 			return false
 		}
-		if v.kind == accept {
+		if v.kind == accept && v.result == nil {
 			if m.state.CompareAndSwap(now, decided) {
 				break
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/passivewait"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
@@ -32,7 +33,7 @@ type partition struct {
 		told     bool        // the session knows that there are some
 		apart    [][]answer  // each is sent by itself: it was refused together with others
 		extends  []*extension
-		handled  map[int64]int32 // messages that are done here, but not for the broker: their deliveries
+		handled  map[int64]handledJob // messages that are done here, but not for the broker
 		waits    map[*incoming][]chan error
 		reported time.Time // when watchRunning last had the broker asked about a message
 	}
@@ -153,6 +154,7 @@ func (d *delivery) give(m *incoming) bool {
 	if d.until.Before(d.renewAt) {
 		d.renewAt = d.until
 	}
+	m.result.start()
 	return m.state.CompareAndSwap(working, given)
 }
 
@@ -316,7 +318,7 @@ func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, nex
 	for len(p.mu.apart) > 0 {
 		out, p.mu.apart = stillTrue(p.mu.apart[0]), p.mu.apart[1:]
 		if len(out) > 0 {
-			return out, now
+			return p.withinRequestSize(out), now
 		}
 	}
 	for _, d := range p.mu.dirty {
@@ -345,7 +347,11 @@ func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, nex
 			next = d.renewAt
 		}
 	}
-	return p.sorted(out), next
+	out = p.withinRequestSize(p.sorted(out))
+	if len(p.mu.apart) > 0 {
+		next = now
+	}
+	return out, next
 }
 
 // stillTrue leaves out extensions of locks whose messages were decided since, and answers
@@ -531,6 +537,12 @@ func (p *partition) warnLost(offset int64, count int, cause error) {
 		"partition", p.number, "offset", offset, "count", count, "cause", cause)
 }
 
+// handledJob is what a partition needs to acknowledge a message again without running its handler.
+type handledJob struct {
+	deliveries int32
+	result     *queuewire.ResultReport
+}
+
 // mostHandled limits what a partition remembers.
 const mostHandled = 10_000
 
@@ -538,25 +550,26 @@ const mostHandled = 10_000
 // caller holds mu.
 func (p *partition) remember(m *incoming) {
 	if p.mu.handled == nil || len(p.mu.handled) >= mostHandled {
-		p.mu.handled = map[int64]int32{}
+		p.mu.handled = map[int64]handledJob{}
 	}
-	p.mu.handled[m.at] = m.tries
+	p.mu.handled[m.at] = handledJob{m.tries, m.verdict().result}
 }
 
 // handledBefore returns messages that come again only because their acknowledgement was lost. If
 // somebody brings a finished message back on purpose, its deliveries begin anew, and it is none
 // of them.
-func (p *partition) handledBefore(d *delivery) (all []*incoming) {
+func (p *partition) handledBefore(d *delivery) map[*incoming]handledJob {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.mu.handled) == 0 {
 		return nil
 	}
+	all := map[*incoming]handledJob{}
 	for i := range d.states {
 		m := &d.states[i]
-		tries, ok := p.mu.handled[m.at]
-		if ok && m.tries > tries {
-			all = append(all, m)
+		before, ok := p.mu.handled[m.at]
+		if ok && m.tries > before.deliveries {
+			all[m] = before
 		}
 		delete(p.mu.handled, m.at)
 	}

@@ -208,8 +208,8 @@ func (m *member) deliver(asked int, all []*delivery) {
 	for _, d := range all {
 		got += len(d.messages)
 		d.part.add(d)
-		for _, m := range d.part.handledBefore(d) {
-			m.decide(verdict{kind: accept})
+		for m, before := range d.part.handledBefore(d) {
+			m.decide(verdict{kind: accept, result: before.result})
 		}
 		if d.isolationWait > 0 {
 			m.isolateSuspects(d)

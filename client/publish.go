@@ -76,6 +76,7 @@ type place struct {
 	// Where it is stored, once its result is nil.
 	partition int32
 	offset    int64
+	timestamp int64 // in milliseconds since 1970
 }
 
 func (p *place) result(err error) { p.results.set(p.index, err) }
@@ -311,6 +312,7 @@ func noteStored(to listener, r *kgo.Record) {
 		noteStored(to.to, r)
 	case *place:
 		to.partition, to.offset = r.Partition, r.Offset
+		to.timestamp = r.Timestamp.UnixMilli()
 	}
 }
 

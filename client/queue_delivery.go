@@ -38,6 +38,8 @@ func (o *QueueOptions) typedFields() (fields []typedField, _ error) {
 		return nil, fmt.Errorf("QueueOptions.MaxRunningTime is %v; it can be 1ms or more, or negative for none", o.MaxRunningTime)
 	case o.ReplaceWaiting > 0 && o.ReplaceWaiting < time.Millisecond:
 		return nil, fmt.Errorf("QueueOptions.ReplaceWaiting is %v; it can be 1ms or more, or negative to turn it off", o.ReplaceWaiting)
+	case o.KeepResults > 0 && o.KeepResults < time.Millisecond:
+		return nil, fmt.Errorf("QueueOptions.KeepResults is %v; it can be 1ms or more, or negative to turn it off", o.KeepResults)
 	case o.Start < 0 || o.Start > StartNow:
 		return nil, errors.New("QueueOptions.Start is neither StartOldest nor StartNow")
 	}
@@ -53,6 +55,7 @@ func (o *QueueOptions) typedFields() (fields []typedField, _ error) {
 	add(o.MaxBackoff != 0, "MaxBackoff", setting.MaxBackoff, millis(o.MaxBackoff))
 	add(o.MaxRunningTime != 0, "MaxRunningTime", setting.MaxRunningTime, millis(o.MaxRunningTime))
 	add(o.ReplaceWaiting != 0, "ReplaceWaiting", setting.ReplaceWaiting, millis(o.ReplaceWaiting))
+	add(o.KeepResults != 0, "KeepResults", setting.KeepResults, millis(o.KeepResults))
 	add(o.PushGrace != 0, "PushGrace", setting.PushGrace, millis(o.PushGrace))
 	add(o.OrderByKey, "OrderByKey", setting.Order, "key")
 	add(o.Start == StartOldest, "Start", setting.Reset, "earliest")

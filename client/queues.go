@@ -38,6 +38,8 @@ type QueueOptions struct {
 	// ReplaceWaiting lets a new message replace the one with its key that has not started yet, until the key has waited
 	// this long. It turns on order by key. A negative value turns it off.
 	ReplaceWaiting time.Duration
+	// KeepResults stores the result of each successful job for this long: see [Jobs.Wait]. A negative value turns it off.
+	KeepResults time.Duration
 	// MaxRunningTime is how long a handler may work on a message. Then the delivery has failed, and the handler's
 	// context ends with [ErrRanTooLong]. Unlike [Options.Timeout], it holds for all workers, and also if a handler
 	// ignores its context. A negative time removes the limit.

@@ -177,8 +177,12 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 		s.answered(t, c, err)
 	}
 	redeliveries := queuewire.Redeliveries(&resp.UnknownTags)
+	keepsResults := queuewire.KeepsResults(&resp.UnknownTags)
 	for _, d := range all {
 		d.noteRedeliveries(redeliveries)
+		if keepsResults {
+			d.expectResults()
+		}
 	}
 	if len(all) > 0 {
 		s.member.setLossLimit(queuewire.LossLimit(&resp.UnknownTags))

@@ -183,6 +183,9 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 	if a.in != nil {
 		queuewire.In(tags, a.in.id, a.in.producer, a.in.epoch)
 	}
+	if a.result != nil {
+		a.result.Set(tags)
+	}
 	if a.failure != nil {
 		queuewire.SetError(tags, *a.failure)
 	}

@@ -241,6 +241,7 @@ func (c *Client) handle(ctx context.Context, m *Message, handler Handler, o *Opt
 		c.conclude(ctx, m, err, o)
 		end(err)
 	}()
+	m.in.result.start()
 	err := usableError(handler(ctx, m))
 	returned = true
 	end(err)

@@ -50,6 +50,9 @@ func AckAllWith(ctx context.Context, done []*Message, results ...Message) (err e
 		if c != nil && c != d.part.member.client {
 			return errors.New("the messages were delivered to several clients, and cannot be acknowledged together")
 		}
+		if len(results) > 0 && m.in.result.hasValue() {
+			d.part.member.client.warnOfLostResult(m, "a transaction cannot record a job's result; publish the value as one of its messages")
+		}
 		c, group = d.part.member.client, d.part.member.group
 	}
 	if c == nil {

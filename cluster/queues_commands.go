@@ -153,7 +153,40 @@ func (i *Image) groupConfigsError(own map[string]string) error {
 		return protocol.Errorf(kerr.PolicyViolation, "replacing waiting jobs needs feature level %d, and the cluster is at %d: upgrade all nodes, and finalize the upgrade if it is held",
 			ReplacementLevel, i.FeatureLevel())
 	}
+	if _, set := own[setting.KeepResults]; set && i.FeatureLevel() < resultsLevel {
+		return i.resultsLevelError()
+	}
 	return invalidConfig(configs.ValidateGroup(own))
+}
+
+// resultsLevel is the feature level from which a queue can keep results.
+const resultsLevel = 14
+
+func (i *Image) resultsLevelError() error {
+	return protocol.Errorf(kerr.PolicyViolation, "keeping results needs feature level %d, and the cluster is at %d: upgrade all nodes, and finalize the upgrade if it is held",
+		resultsLevel, i.FeatureLevel())
+}
+
+// topicConfigsError returns why a topic cannot have these configs, or nil.
+func (i *Image) topicConfigsError(own map[string]string) error {
+	if _, set := own[setting.ResultsOf]; set && i.FeatureLevel() < resultsLevel {
+		return i.resultsLevelError()
+	}
+	return configsError(own)
+}
+
+// resultsTopicError refuses to turn on results for a queue whose results topic belongs to someone else.
+func (c *AlterGroupConfigs) resultsTopicError(i *Image) error {
+	if setting.KeepResultsMillis(alter(nil, false, c.Ops)) == 0 {
+		return nil
+	}
+	for q := range i.QueuesOfGroup(c.Group) {
+		t := i.Topic(setting.ResultsTopic(q.Topic, q.Group))
+		if t != nil && t.Configs[setting.ResultsOf] != setting.ResultsOwner(q.Topic, q.Group) {
+			return protocol.Errorf(kerr.PolicyViolation, "%s", setting.ForeignResultsTopic(q.Topic, q.Group))
+		}
+	}
+	return nil
 }
 
 // RunningJobsLevel is the feature level that introduced the maximum running time of jobs.

@@ -116,7 +116,7 @@ func (c *CreateTopic) check(i *Image) error {
 	return i.assignmentError(c.Assignment)
 }
 
-func (c *CreateTopic) validate(*Image) error { return configsError(c.Configs) }
+func (c *CreateTopic) validate(i *Image) error { return i.topicConfigsError(c.Configs) }
 
 func (i *Image) addedPartitionsError(added int, limits Limits) error {
 	if added > maxPartitionsPerCommand {
@@ -167,7 +167,7 @@ func (c *AlterTopicConfigs) validate(i *Image) error {
 	if err := opsError(c.Ops, topicOps); err != nil {
 		return err
 	}
-	return configsError(alter(i.TopicByID(c.ID).Configs, c.Replace, c.Ops))
+	return i.topicConfigsError(alter(i.TopicByID(c.ID).Configs, c.Replace, c.Ops))
 }
 
 func (c *AlterBrokerConfigs) check(i *Image) error {
@@ -211,6 +211,9 @@ const maxGroupName = 32767
 
 func (c *AlterGroupConfigs) validate(i *Image) error {
 	if err := opsError(c.Ops, groupOps); err != nil {
+		return err
+	}
+	if err := c.resultsTopicError(i); err != nil {
 		return err
 	}
 	return i.groupConfigsError(alter(i.GroupConfigs(c.Group), c.Replace, c.Ops))

@@ -142,7 +142,7 @@ var requestSchemas = []requestSchema{
 				#10000:delay_ms:int64 #10001:lock_ms:int64 #10002:reason:string
 				#10003:transaction:{id:string producer_id:int64 producer_epoch:int16} #10004:not_started:int8 #10005:ran_ms:int64
 				#10006:interrupted:int8 #10007:error:{type:string message:string stack:string} #10008:alone:int8
-				#10009:not_alone:int8]]]
+				#10009:not_alone:int8 #10010:result:{duration_ms:int64 value:bytes value_error:string}]]]
 		forgotten_topics:[topic_id:uuid partitions:[int32]] #10000:self_paced:int8 #10001:reports_starts:int8 #10002:isolates:int8
 		#10010:program:{host:string name:string}`},
 	{79, 1, 2, 0, "ShareAcknowledge", `group_id:?string member_id:?string share_session_epoch:int32 is_renew_ack:bool@2+
@@ -151,7 +151,7 @@ var requestSchemas = []requestSchema{
 				#10000:delay_ms:int64 #10001:lock_ms:int64 #10002:reason:string
 				#10003:transaction:{id:string producer_id:int64 producer_epoch:int16} #10004:not_started:int8 #10005:ran_ms:int64
 				#10006:interrupted:int8 #10007:error:{type:string message:string stack:string} #10008:alone:int8
-				#10009:not_alone:int8]]]`},
+				#10009:not_alone:int8 #10010:result:{duration_ms:int64 value:bytes value_error:string}]]]`},
 	{90, 0, 1, 0, "DescribeShareGroupOffsets", `groups:[group_id:string topics:[name:string partitions:[int32]]
 		#10000:from_offset:int64 #10001:max_runs:int32 #10002:partial:int8 #10010:advise:int8]`},
 	{91, 0, 0, 0, "AlterShareGroupOffsets", `group_id:string topics:[name:string partitions:[index:int32 start_offset:int64

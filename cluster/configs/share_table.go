@@ -128,6 +128,8 @@ var shareGroupDefinitions = []Definition{
 		Doc: "The maximum number of running jobs per key. Jobs without a key have no such limit."},
 	{Name: setting.ReplaceWaiting, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 366*day), Group: groupShare, Own: true,
 		Doc: "A new job replaces the waiting job with the same key, until the key has waited this long. This turns on order by key. With 0 no job is replaced."},
+	{Name: setting.KeepResults, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 366*day), Group: groupShare, Own: true,
+		Doc: "How long the result of a successful job is kept, in the topic results.NAME. With 0 no results are stored."},
 	{Name: setting.DedupWindow, Type: Long, Unit: Milliseconds, Default: "0", Valid: between(0, 31*day), Group: groupShare, Own: true,
 		Doc: "How long job ids are remembered, so that a job with a repeated id is skipped. The id is the header fanfold.id, or else ce_id, and the records' timestamps count. The queue then reads only committed records. With 0 all are delivered."},
 	{Name: setting.DedupScope, Type: String, Default: "queue", Valid: oneOf("queue", "key"), Group: groupShare, Own: true,

@@ -135,6 +135,8 @@ var topicDefinitions = []Definition{
 
 	{Name: setting.TakesDeadLetters, Type: Boolean, Default: "false", Group: groupShare,
 		Doc: "Whether share groups may write their dead letters to this topic."},
+	{Name: setting.ResultsOf, Type: String, Default: "", Group: groupShare, Own: true,
+		Doc: "The queue, as TOPIC/GROUP, whose results this topic stores. The broker sets this config, and then manages the topic's retention."},
 	{Name: setting.DeleteFinished, Type: Boolean, Default: "false", Group: groupShare, Own: true,
 		Doc: "Whether records are deleted when every group has finished with them: each share group that reads the topic, and each consumer group with committed offsets there. Retention removes old records in any case."},
 

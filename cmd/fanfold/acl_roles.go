@@ -15,20 +15,22 @@ const roleWords = `
 A role is shorthand for all the rules that a task needs:
   --producer QUEUE   publish jobs
   --worker QUEUE     process jobs
+  --observer QUEUE   look up jobs, wait for them and read their results
   --operator QUEUE   create, change, inspect, pause, purge, rewind and redrive
   --backup           take backups: read all records and keys, change nothing`
 
 // roleFlags name the queues for which a user gets a role.
 type roleFlags struct {
-	producer, worker, operator, group string
-	backup                            bool
-	gaps                              string // what the roles cannot cover; allRules sets it
+	producer, worker, observer, operator, group string
+	backup                                      bool
+	gaps                                        string // what the roles cannot cover; allRules sets it
 }
 
 func (r *roleFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.Func("producer", "role for publishing to this `queue`", oneQueue(&r.producer))
 	flags.Func("worker", "role for processing the jobs of this `queue`", oneQueue(&r.worker))
+	flags.Func("observer", "role for reading the jobs and results of this `queue`", oneQueue(&r.observer))
 	flags.Func("operator", "role for managing this `queue` and its dead letters", oneQueue(&r.operator))
 	flags.BoolVar(&r.backup, "backup", false, "role for backing up the cluster")
 	flags.StringVarP(&r.group, "group", "g", "", "`group` of the queue (default: the topic's name)")
@@ -48,7 +50,7 @@ func oneQueue(to *string) func(string) error {
 func (r *roleFlags) given() bool { return *r != roleFlags{} }
 
 func (r *roleFlags) named() admin.Roles {
-	return admin.Roles{Producer: r.producer, Worker: r.worker, Operator: r.operator, Group: r.group, Backup: r.backup}
+	return admin.Roles{Producer: r.producer, Worker: r.worker, Observer: r.observer, Operator: r.operator, Group: r.group, Backup: r.backup}
 }
 
 // allRules returns the rules of the arguments, or those of the roles. Brokers know the name of a
@@ -62,9 +64,9 @@ func (f *aclFlags) allRules(ctx context.Context, c *admin.Client, args []string)
 		return aclRules(f.words(args))
 	case r.backup && f.words(args).Deny:
 		return nil, usagef("--backup cannot be denied: any user with alter permission on the cluster can take backups, so remove that permission instead")
-	case r.group != "" && r.worker+r.operator == "":
-		return nil, usagef("--group needs --worker or --operator")
-	case strings.ContainsAny(r.producer+r.worker+r.operator, ", "):
+	case r.group != "" && r.worker+r.observer+r.operator == "":
+		return nil, usagef("--group needs --worker or --operator, or --observer")
+	case strings.ContainsAny(r.producer+r.worker+r.operator+r.observer, ", "):
 		return nil, usagef("a role is for one queue, or for a name prefix such as 'mail*'")
 	case len(args) > 1:
 		return nil, usagef("a role cannot be combined with an operation or resource; pass only the user")

@@ -31,6 +31,12 @@ type usageError struct{ text string }
 
 func (e *usageError) Error() string { return e.text }
 
+// A statusError is a failure with an exit status of its own, which scripts can test.
+type statusError struct {
+	error
+	status int
+}
+
 func usagef(format string, args ...any) error {
 	return &usageError{text: fmt.Sprintf(format, args...)}
 }
@@ -38,11 +44,15 @@ func usagef(format string, args ...any) error {
 // exit reports err, if it needs to be, and returns the exit status.
 func (a *app) exit(err error) int {
 	var usage *usageError
+	var special *statusError
 	switch {
 	case err == nil, errors.Is(err, errOutputClosed):
 		return exitOK
 	case errors.Is(err, errSaidNo):
 		return exitFailed
+	case errors.As(err, &special):
+		a.complain(err)
+		return special.status
 	case errors.As(err, &usage):
 		a.complain(err)
 		return exitUsage

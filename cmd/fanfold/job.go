@@ -39,7 +39,7 @@ Add --group if the queue's group and topic have different names.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: groupOf,
 	})
-	cmd.AddCommand(newJobFind(a), newJobShow(a), newJobCancel(a), newJobRun(a), newJobReschedule(a), newJobRetry(a), newJobDelete(a))
+	cmd.AddCommand(newJobFind(a), newJobShow(a), newJobWait(a), newJobCancel(a), newJobRun(a), newJobReschedule(a), newJobRetry(a), newJobDelete(a))
 	return cmd
 }
 
@@ -52,11 +52,15 @@ func (a *app) jobVerb(cmd *cobra.Command, action queuewire.JobAction, done strin
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	queue, isJSON := addQueueGroup(a, cmd), addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		name, err := queuewire.ParseJobName(args[0])
+		text, identity := args[0], ""
+		if action == queuewire.ShowJob {
+			text, identity = queuewire.CutIdentity(text)
+		}
+		name, err := queuewire.ParseJobName(text)
 		if err != nil {
 			return usagef("%v; to search by id, key or content, use: fanfold job find", err)
 		}
-		call := queuewire.JobCall{Name: name, Group: queue(name.Topic).Group, Action: action}
+		call := queuewire.JobCall{Name: name, Group: queue(name.Topic).Group, Action: action, Identity: identity}
 		if fill != nil {
 			if err := fill(&call, args[1:]); err != nil {
 				return err
@@ -92,9 +96,10 @@ how long it ran, its worker, its outcome, whether it counted towards the deliver
 limit, and its error. The newest stack trace follows. --full and -o json show the
 complete error and the stack trace of every attempt.
 
-The queue does not record whether a finished job was completed, cancelled,
-purged or dropped. The state is "unknown" while the node is still loading a very
-large number of dead letters; in that case, try again.`,
+If the queue has --keep-results, a successful job is shown with its result. Any
+other finished job may have succeeded, or may have been cancelled, purged or
+dropped. The state is "unknown" while the node is still loading a very large
+number of dead letters; in that case, try again.`,
 		Example: `  fanfold job show emails:0:17
   fanfold job show emails:0:17 --full
   fanfold job show orders:2:41 --group billing
@@ -316,6 +321,15 @@ func (a *app) writeJob(j *admin.ShownJob, fullErrors bool) error {
 		line("deliveries", fmt.Sprint(j.Deliveries))
 	}
 	line("last failure", j.LastFailure)
+	if r := j.Result; r != nil {
+		line("succeeded", fmt.Sprintf("%s (%s ago), in attempt %d", time.UnixMilli(r.FinishedMillis).Format(time.DateTime), ageSince(&r.FinishedMillis), r.Attempt))
+		line("duration", units.Millis(r.DurationMillis).String())
+		line("worker", r.Worker)
+		if len(r.Value) > 0 {
+			line("result", encodedText(new(r.ValueText()), ""))
+		}
+		line("result error", r.ValueError)
+	}
 	if j.DeadLetter != nil {
 		line("dead letter", "in "+j.DeadLetter.Topic)
 	}

@@ -59,6 +59,7 @@ New settings also apply to waiting jobs, and may remove some of them. Use
   fanfold queue create codes --ttl 10m                           # jobs expire
   fanfold queue create imports --max-length 1000                 # then publishers are refused
   fanfold queue create reindex --replace-waiting 10m             # only a key's newest job runs
+  fanfold queue create exports --keep-results 24h                # for "job wait" and "job show"
   fanfold queue create webhooks --dedup-window 5m                # one job for each id
   fanfold queue create hooks --push https://app.example/job      # post each job, with no worker
   fanfold queue create orders --group billing                    # work on a topic that exists

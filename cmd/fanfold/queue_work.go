@@ -55,6 +55,7 @@ The command's exit status decides what happens to the job:
 The command can also write to the files whose paths are in these variables:
   JOB_DELAY_FILE   a duration such as 30s: on failure, nack and retry after it
   JOB_REASON_FILE  the reason for a failure, which is kept in the dead letter
+  JOB_RESULT_FILE  the result as JSON or text, for a queue with --keep-results
   JOB_SNOOZE_FILE  a duration: redeliver the job after it, whatever the exit
                    status, without counting an attempt
 

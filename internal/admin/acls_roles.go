@@ -18,12 +18,15 @@ import (
 // String returns one role as its flags.
 func (r Roles) String() string {
 	text := "--operator " + r.Operator
-	if r.Producer != "" {
+	switch {
+	case r.Producer != "":
 		text = "--producer " + r.Producer
-	} else if r.Worker != "" {
+	case r.Worker != "":
 		text = "--worker " + r.Worker
+	case r.Observer != "":
+		text = "--observer " + r.Observer
 	}
-	if r.Group != "" && r.Group != cmp.Or(r.Worker, r.Operator) {
+	if r.Group != "" && r.Group != cmp.Or(r.Worker, r.Observer, r.Operator) {
 		text += " --group " + r.Group
 	}
 	return text
@@ -115,7 +118,7 @@ func readNames(rules []acl.Rule) map[acl.ResourceType][]string {
 // only the dead letters, so the list of queues is asked too.
 func (s *roleSearch) candidates(ctx context.Context, has []acl.Rule) (all []Roles) {
 	add := func(topic, group string) {
-		all = append(all, Roles{Worker: topic, Group: group}, Roles{Operator: topic, Group: group})
+		all = append(all, Roles{Worker: topic, Group: group}, Roles{Operator: topic, Group: group}, Roles{Observer: topic, Group: group})
 	}
 	reads, loses := readNames(has), readNames(s.removed)
 	s.left = readNames(slices.DeleteFunc(slices.Clone(has), func(r acl.Rule) bool { return slices.Contains(s.removed, r) }))
@@ -145,7 +148,7 @@ func (s *roleSearch) rulesIfHeld(ctx context.Context, role Roles) []acl.Rule {
 	rules = slices.DeleteFunc(rules, func(r acl.Rule) bool {
 		return r.Operation == acl.DescribeConfigs || r.Type == acl.Group && r.Name != strings.TrimSuffix(role.Group, acl.Any)
 	})
-	if err != nil || !s.holdsBeside(rules) || !s.isMeant(ctx, Queue{Topic: cmp.Or(role.Worker, role.Operator), Group: role.Group}) {
+	if err != nil || !s.holdsBeside(rules) || !s.isMeant(ctx, Queue{Topic: cmp.Or(role.Worker, role.Observer, role.Operator), Group: role.Group}) {
 		return nil
 	}
 	if all, err := role.rules(ctx, s.c, s.user); err == nil { // otherwise the caller may not see where the dead letters go

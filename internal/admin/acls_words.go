@@ -114,9 +114,9 @@ func OnlyACL(r acl.Rule) acl.Filter {
 
 // Roles name the queues for which a user gets all the rules that a role needs.
 type Roles struct {
-	Producer, Worker, Operator string
-	Group                      string // "": named as the topic
-	Backup                     bool   // for the whole cluster
+	Producer, Worker, Observer, Operator string
+	Group                                string // "": named as the topic
+	Backup                               bool   // for the whole cluster
 }
 
 // Rights returns the rights of the roles, with the user and the host of w, and a sentence for all that they cannot
@@ -130,6 +130,9 @@ func (r Roles) Rights(ctx context.Context, c *Client, w ACLWords) (all []ACLWord
 	}
 	if q := r.Worker; q != "" {
 		all = append(all, w.to("read", "topic", q), w.to("read", "group", cmp.Or(r.Group, q)))
+	}
+	if q := r.Observer; q != "" {
+		all = append(all, w.to("read", "topic", q), w.to("describe", "group", cmp.Or(r.Group, q)))
 	}
 	if r.Operator == "" {
 		return all, nil, nil

@@ -58,17 +58,22 @@ type JobInGroup struct {
 type ShownJob struct {
 	Name queuewire.JobName `json:"job"`
 	JobInGroup
-	Task   string       `json:"task,omitempty"`
-	Record *Record      `json:"record,omitempty"`
-	Others []JobInGroup `json:"other_groups,omitempty"`
-	Notes  []string     `json:"notes,omitempty"`
+	Task   string            `json:"task,omitempty"`
+	Ending queuewire.Ending  `json:"ending,omitempty"`
+	Result *queuewire.Result `json:"result,omitempty"`
+	Record *Record           `json:"record,omitempty"`
+	Others []JobInGroup      `json:"other_groups,omitempty"`
+	Notes  []string          `json:"notes,omitempty"`
 	// MayBeDead says that the state is finished only because the dead letters could not be searched.
 	MayBeDead bool `json:"may_be_dead,omitempty"`
 }
 
 // ShownJobOf returns a job as JSON has it.
 func ShownJobOf(j *queuewire.Job) *ShownJob {
-	shown := &ShownJob{Name: j.Name, JobInGroup: inGroup(&j.JobState), Notes: j.Notes, MayBeDead: j.MayBeDead}
+	shown := &ShownJob{Name: j.Name, JobInGroup: inGroup(&j.JobState), Notes: j.Notes, MayBeDead: j.MayBeDead, Ending: j.Ending, Result: j.Result}
+	if j.Result != nil {
+		shown.Task = j.Result.Task
+	}
 	for i := range j.Others {
 		shown.Others = append(shown.Others, inGroup(&j.Others[i]))
 	}

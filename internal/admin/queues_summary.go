@@ -71,6 +71,7 @@ var durationSentences = []struct{ config, format string }{
 	{setting.Visibility, "A job is redelivered if its worker does not respond for %s."},
 	{setting.PushGrace, "During an endpoint outage, jobs are retried for up to %s without counting attempts (--push-grace)."},
 	{setting.MaxRunningTime, "An attempt fails if it runs for more than %s."},
+	{setting.KeepResults, "The result of a successful job is kept for %s."},
 	{setting.ReplaceWaiting, "A new job replaces the waiting job with its key, until the key has waited for %s. A key runs one job at a time."},
 	{setting.DedupWindow, "A job whose id repeats within %s is skipped."},
 }

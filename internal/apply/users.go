@@ -151,7 +151,7 @@ func rulesOfUser(ctx context.Context, c *admin.Client, u *declared.User) (rules 
 			all = append(all, w)
 			continue
 		}
-		ofRole, lacks, err := admin.Roles{Producer: a.Producer, Worker: a.Worker, Operator: a.Operator, Group: a.Group}.Rights(ctx, c, w)
+		ofRole, lacks, err := admin.Roles{Producer: a.Producer, Worker: a.Worker, Observer: a.Observer, Operator: a.Operator, Group: a.Group}.Rights(ctx, c, w)
 		if err != nil {
 			return nil, nil, err
 		}

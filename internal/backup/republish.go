@@ -124,6 +124,7 @@ func (p *Republish) createTopic(ctx context.Context, c *admin.Client, out *Repub
 		all[name] = &value
 	}
 	delete(all, setting.TakesDeadLetters)
+	delete(all, setting.ResultsOf)
 	for name, value := range map[string]string{
 		"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": strconv.Itoa(int(p.batchBytes())),
 		"message.timestamp.type": "CreateTime", "message.timestamp.before.max.ms": "9223372036854775807",

@@ -91,6 +91,12 @@ const (
 	RetryNow LeaderCall[JobsRequest, ResultAnswer] = 204
 )
 
+// The calls about the end of a job. They need feature level 14.
+const (
+	AwaitJobEnd LeaderCall[AwaitJobRequest, ResultAnswer]   = 205 // the answer is not empty if the job may have ended
+	FindResult  LeaderCall[FindResultRequest, ResultAnswer] = 206 // goes to the leader of the results partition
+)
+
 // Members asks the coordinator of a share group for them.
 const Members LeaderCall[Key, ResultAnswer] = 220
 
@@ -169,6 +175,8 @@ var names = [256]string{
 	Due:                 "due",
 	RestoreHistories:    "restore histories",
 	RetryNow:            "retry now",
+	AwaitJobEnd:         "await job end",
+	FindResult:          "find result",
 	MirrorOp:            "mirror op",
 	AdoptCopy:           "adopt copy",
 }

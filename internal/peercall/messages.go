@@ -365,6 +365,7 @@ type SettleRequest struct {
 	Exact, Late  bool
 	HasError     bool // Jobs begins with a queuewire.JobError; only from feature level 13 on
 	Fingerprints bool // then come those of the receipts
+	HasResults   bool // then a result report for each job; only from feature level 14 on
 	NotStarted   bool
 	Deliveries   int16 // of the receipts; only with Exact or Late
 	TimeMillis   int64
@@ -374,7 +375,7 @@ type SettleRequest struct {
 func (q SettleRequest) pack() frame {
 	number := int64(q.Verdict) | when(q.Exact, settleExact) | when(q.Late, settleLate) | when(q.Fingerprints, settleFingerprints)
 	number |= when(q.Exact || q.Late, int64(q.Deliveries)<<16)
-	number |= when(q.HasError, settleError) | when(q.NotStarted, settleNotStarted)
+	number |= when(q.HasError, settleError) | when(q.NotStarted, settleNotStarted) | when(q.HasResults, settleResults)
 	return frame{key: q.Key, offset: q.Lease, number: number, millis: q.TimeMillis, body: q.Jobs}
 }
 
@@ -382,7 +383,7 @@ func (SettleRequest) unpack(f frame) SettleRequest {
 	return SettleRequest{
 		Key: f.key, Lease: f.offset, Verdict: int8(f.number), Deliveries: int16(f.number >> 16), TimeMillis: f.millis, Jobs: f.body,
 		Exact: f.number&settleExact != 0, Late: f.number&settleLate != 0, Fingerprints: f.number&settleFingerprints != 0,
-		HasError: f.number&settleError != 0, NotStarted: f.number&settleNotStarted != 0,
+		HasError: f.number&settleError != 0, NotStarted: f.number&settleNotStarted != 0, HasResults: f.number&settleResults != 0,
 	}
 }
 
@@ -392,6 +393,7 @@ const (
 	settleFingerprints
 	settleError
 	settleNotStarted
+	settleResults
 )
 
 // ResultAnswer answers Settle and Count.

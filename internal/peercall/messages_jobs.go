@@ -52,3 +52,35 @@ type HistoriesRequest struct {
 func (q HistoriesRequest) pack() frame { return frame{key: q.Key, body: q.Histories} }
 
 func (HistoriesRequest) unpack(f frame) HistoriesRequest { return HistoriesRequest{f.key, f.body} }
+
+// AwaitJobRequest waits for the end of the job at an offset.
+type AwaitJobRequest struct {
+	Key
+	Offset     int64
+	WaitMillis int64
+}
+
+func (q AwaitJobRequest) pack() frame {
+	return frame{key: q.Key, offset: q.Offset, millis: q.WaitMillis}
+}
+
+func (AwaitJobRequest) unpack(f frame) AwaitJobRequest {
+	return AwaitJobRequest{Key: f.key, Offset: f.offset, WaitMillis: f.millis}
+}
+
+// FindResultRequest asks for the result of the job at an offset of JobTopic. Key is the results partition.
+type FindResultRequest struct {
+	Key
+	JobTopic [16]byte
+	Offset   int64
+}
+
+func (q FindResultRequest) pack() frame {
+	return frame{key: q.Key, offset: q.Offset, body: q.JobTopic[:]}
+}
+
+func (FindResultRequest) unpack(f frame) FindResultRequest {
+	q := FindResultRequest{Key: f.key, Offset: f.offset}
+	copy(q.JobTopic[:], f.body)
+	return q
+}

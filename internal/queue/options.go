@@ -220,6 +220,7 @@ func (s *Service) Rules(k share.Key) share.Config {
 	rules.Mirror = image.IsMirror(q.Topic)
 	rules.BehindAfter = s.behindAfter(k)
 	rules.RecordsAttempts = s.RecordsAttempts()
+	rules.KeepsResults = s.KeepResultsMillis(q) > 0
 	if rules.Length.DropOldest {
 		rules.TrimFromMillis = trimFromMillis(image, q.Topic)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/lease"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/register"
+	"github.com/fanfold/fanfold/internal/queue/results"
 	"github.com/fanfold/fanfold/internal/queue/retention"
 	"github.com/fanfold/fanfold/internal/queue/schedule"
 	"github.com/fanfold/fanfold/internal/queue/share"
@@ -80,6 +81,7 @@ type Service struct {
 	loader       *loader
 	limiters     *limiters
 	keeper       *keeper
+	results      *results.Index
 	caughtUp     sync.Map // by partition of __consumer_offsets: the leader epoch in which this node has caught up with the metadata
 	recency      recency
 	gateway      atomic.Pointer[peercall.Handler]
@@ -100,6 +102,7 @@ func New(cfg Config) *Service {
 	s.Retention = retention.New(retention.Config{Host: s.host, Node: s.node, Peers: s.peers, Groups: s.groups.Shards, States: s.Store.Shards, Queues: s})
 	s.loader = newLoader(s)
 	s.keeper = newKeeper(s)
+	s.results = results.NewIndex(results.MaxDetailedBlocks)
 	s.DeadLetters = deadletter.New(s.host, s.node, s.peers, s.configOf)
 	s.Hub = sharehub.New(sharehub.Config{
 		Replicated: s.stateIsReplicated,
@@ -107,6 +110,7 @@ func New(cfg Config) *Service {
 		Store:      s.Store, Pages: s.Store.pages, MaxPartitions: MaxPartitions, Logger: s.host.Log,
 		Rules: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
 		DeadLetters: s.DeadLetters, Limiter: s.limiters, Stalls: s.Clock(), CheckRetention: s.Retention.CheckDelay, KeptLocal: s.Retention.KeptLocal,
+		StoreResults: s.storeResults,
 		Deletable:    s.Retention.Deletable,
 		TopicDeleted: func(id [16]byte) bool { return s.node.Image().TopicByID(id) == nil },
 	})
@@ -137,6 +141,8 @@ func New(cfg Config) *Service {
 	peercall.HandleAsLeader(s.peers, peercall.ChangeJob, waiting(s, s.answerChangeJob))
 	peercall.HandleAsLeader(s.peers, peercall.RestoreHistories, waiting(s, s.answerRestoreHistories))
 	peercall.HandleAsLeader(s.peers, peercall.RetryNow, waiting(s, s.answerRetryNow))
+	peercall.HandleAsLeader(s.peers, peercall.AwaitJobEnd, waiting(s, s.answerAwaitJobEnd))
+	peercall.HandleAsLeader(s.peers, peercall.FindResult, waiting(s, s.answerFindResult))
 	peercall.HandleAsLeader(s.peers, peercall.Due, waiting(s, s.answerDue))
 	peercall.HandleAsLeader(s.peers, peercall.Members, waiting(s, s.answerMembers))
 	peercall.HandleAsLeader(s.peers, peercall.WouldRemove, waiting(s, s.removals().Answer))
@@ -161,6 +167,7 @@ func (s *Service) Start() {
 	s.host.Go(func() { s.Hub.FollowClock(s.host.UntilStop()) })
 	s.host.Go(s.Retention.Run)
 	s.host.Go(s.runRegister)
+	s.host.Go(s.sweepResults)
 	s.host.Go(s.Adviser.Run)
 	s.Schedules.Start()
 	if s.registerer != nil { // only now there is metadata to count in

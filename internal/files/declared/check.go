@@ -79,12 +79,12 @@ func (a *ACL) check() error {
 		resources++
 	}
 	switch {
-	case given(a.Producer, a.Worker, a.Operator, a.Allow, a.Deny) != 1:
-		return errors.New("an ACL needs exactly one of producer, worker, operator, allow and deny")
+	case given(a.Producer, a.Worker, a.Observer, a.Operator, a.Allow, a.Deny) != 1:
+		return errors.New("an ACL needs exactly one of producer, worker, observer, operator, allow and deny")
 	case given(a.Allow, a.Deny) == 1:
 		return require(resources == 1, "allow and deny need exactly one of topic, group, transactional_id and cluster")
 	}
-	return require(resources == 0 || resources == given(a.Group) && a.Producer == "", "a role names its queue itself; only worker and operator also take a group")
+	return require(resources == 0 || resources == given(a.Group) && a.Producer == "", "a role names its queue itself; only worker, observer and operator also take a group")
 }
 
 func (r *reader) secret(of *Mark, name, file, variable string) (string, error) {

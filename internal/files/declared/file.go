@@ -99,6 +99,7 @@ type Settings struct {
 	MaxLength      *string `json:"max_length,omitempty"`
 	Overflow       *string `json:"overflow,omitempty"`
 	ReplaceWaiting *string `json:"replace_waiting,omitempty"`
+	KeepResults    *string `json:"keep_results,omitempty"`
 	DedupWindow    *string `json:"dedup_window,omitempty"`
 	Rate           *string `json:"rate,omitempty"`
 	KeyRate        *string `json:"key_rate,omitempty"`
@@ -233,6 +234,7 @@ type User struct {
 type ACL struct {
 	Producer        string `json:"producer,omitempty" doc:"A role: publish to this queue."`
 	Worker          string `json:"worker,omitempty" doc:"A role: work on this queue."`
+	Observer        string `json:"observer,omitempty" doc:"A role: look up the jobs of this queue, and wait for their results."`
 	Operator        string `json:"operator,omitempty" doc:"A role: manage this queue."`
 	Allow           string `json:"allow,omitempty" doc:"In place of a role: operations, such as read,describe."`
 	Deny            string `json:"deny,omitempty" doc:"Operations that are forbidden."`

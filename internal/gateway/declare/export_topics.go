@@ -25,7 +25,8 @@ func (x *exporting) hideTopics() {
 		}
 	}
 	for t := range x.image.Topics() {
-		if t.Internal {
+		// A results topic follows from its queue's setting.
+		if t.Internal || t.Configs[setting.ResultsOf] != "" && !x.hasQueue(t.Name) {
 			x.leftOut[t.Name] = true
 			continue
 		}

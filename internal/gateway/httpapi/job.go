@@ -1,10 +1,12 @@
 package httpapi
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -16,19 +18,50 @@ func onJob(action queuewire.JobAction) func(*request) error {
 	return func(r *request) error { return r.callJob(queuewire.JobCall{Action: action}) }
 }
 
-func (r *request) callJob(call queuewire.JobCall) (err error) {
+// nameJob sets the fields of a call that select its job.
+func (r *request) nameJob(call *queuewire.JobCall) (err error) {
 	if call.Name, err = queuewire.ParseJobName(r.http.PathValue("job")); err != nil {
 		r.fail("%v", err)
 	}
-	if r.wrong != nil {
-		return r.wrong
+	call.Group = r.queueOf(call.Name.Topic).Group
+	call.From = r.query.Get("from")
+	call.Identity = r.query.Get("identity")
+	return r.wrong
+}
+
+func (r *request) callJob(call queuewire.JobCall) error {
+	if err := r.nameJob(&call); err != nil {
+		return err
 	}
-	call.Group, call.From = r.queueOf(call.Name.Topic).Group, r.query.Get("from")
 	job, err := r.queues.Job(r.http.Context(), r.caller, call)
 	if err != nil {
 		return err
 	}
 	return r.reply(admin.ShownJobOf(job), nil)
+}
+
+func (r *request) showJob() error {
+	show := reading(onJob(queuewire.ShowJob))
+	call := queuewire.JobCall{WaitMillis: r.duration("wait", r.text("wait")).Milliseconds()}
+	if call.WaitMillis == 0 {
+		return show(r)
+	}
+	if err := r.nameJob(&call); err != nil {
+		return err
+	}
+	job, err := r.queues.AwaitJob(r.http.Context(), r.caller, call, r.closing)
+	if err != nil {
+		return err
+	}
+	// A wait reserves no memory. If there is none for its response now, the job is read again once there is.
+	r.room = r.queues.Memory.Answers.Claim(budget.Owner{User: r.caller.Principal.Name})
+	r.repeatable = true
+	err = r.reply(admin.ShownJobOf(job), nil)
+	if errors.As(err, new(noRoomFor)) {
+		r.room.Release()
+		return show(r)
+	}
+	return err
 }
 
 func (r *request) cancelJob() error {

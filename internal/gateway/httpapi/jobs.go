@@ -18,30 +18,35 @@ type messages[T any] struct {
 }
 
 // finishedJobs returns the receipts that a take acknowledges. It frees the body, because the take may wait for long.
-func (r *request) finishedJobs() ([]string, error) {
+func (r *request) finishedJobs() ([]string, []*queuewire.ResultReport, error) {
 	if len(r.body) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
-	acks, err := r.decodeAcks()
+	acks, results, err := r.decodeAcks()
+	if err != nil {
+		return nil, nil, err
+	}
+	reports := r.resultReports(len(acks), results)
 	r.buffer.Release()
 	r.decoded.Release()
 	r.body = nil
 	r.buffer.Bytes = nil
-	return acks, err
+	return acks, reports, r.wrong
 }
 
-func (r *request) decodeAcks() ([]string, error) {
+func (r *request) decodeAcks() ([]string, []*jobResult, error) {
 	if acks, ok := plainReceipts(r.body, "ack"); ok {
-		return acks, nil
+		return acks, nil, nil
 	}
 	var body struct {
-		Ack []string `json:"ack"`
+		Ack     []string     `json:"ack"`
+		Results []*jobResult `json:"results"`
 	}
-	err := r.decode(&body)
+	err := r.decodeWithResults(&body)
 	if err != nil && problemOf(err).Code == queueapi.Invalid {
-		err = refuse(queueapi.Invalid, "%v; the body has only ack, and other parameters belong in the query", err)
+		err = refuse(queueapi.Invalid, "%v; the body has only ack and results, and other parameters belong in the query", err)
 	}
-	return body.Ack, err
+	return body.Ack, body.Results, err
 }
 
 // The optional headers of a take. They are not in the query, because release 0.5 would refuse them there.
@@ -86,12 +91,12 @@ func (r *request) take() error {
 	if r.wrong != nil {
 		return r.wrong
 	}
-	finished, err := r.finishedJobs()
+	finished, reports, err := r.finishedJobs()
 	if err != nil {
 		return err
 	}
 	ctx, q := r.http.Context(), r.queue()
-	acks, jobs, err := r.queues.AckAndTake(ctx, r.caller, q, finished, take)
+	acks, jobs, err := r.queues.AckAndTake(ctx, r.caller, q, finished, take, reports...)
 	if err == nil {
 		jobs, r.room, err = r.queues.RoomForJobs(ctx, r.caller, q, take, jobs)
 	}
@@ -100,8 +105,9 @@ func (r *request) take() error {
 	}
 	answer := takeAnswer{
 		topic: q.Topic, visibility: r.queues.VisibilityOf(q, take), jobs: jobs, acks: acks,
-		outcomes: take.Isolates && r.queues.RecordsAttempts(),
-		isLast:   func(j *queueapi.Job) bool { return r.queues.IsLastAttempt(q, j) },
+		outcomes:     take.Isolates && r.queues.RecordsAttempts(),
+		keepsResults: len(jobs) > 0 && r.queues.KeepsResults(q),
+		isLast:       func(j *queueapi.Job) bool { return r.queues.IsLastAttempt(q, j) },
 	}
 	err = r.answerTake(&answer)
 	// After a failed write the caller cannot have the whole answer, so it has begun no job.
@@ -155,15 +161,17 @@ type receipts struct {
 }
 
 func (r *request) ack() error {
-	o := queueapi.Outcome{Verdict: queueapi.Ack}
-	if list, ok := plainReceipts(r.body, "receipts"); ok {
-		return r.settle(receipts{list}, o)
+	var body struct {
+		Receipts []string     `json:"receipts"`
+		Results  []*jobResult `json:"results"`
 	}
-	var body receipts
-	if err := r.decode(&body); err != nil {
+	if list, ok := plainReceipts(r.body, "receipts"); ok {
+		body.Receipts = list
+	} else if err := r.decodeWithResults(&body); err != nil {
 		return err
 	}
-	return r.settle(body, o)
+	reports := r.resultReports(len(body.Receipts), body.Results)
+	return r.settle(receipts{body.Receipts}, queueapi.Outcome{Verdict: queueapi.Ack, Results: reports})
 }
 
 func (r *request) nack() error {

@@ -19,11 +19,11 @@ const (
 
 // roomToDecode waits until the node has memory for the decoded body. It refuses a body with too many
 // values, without decoding it.
-func (r *request) roomToDecode() (err error) {
+func (r *request) roomToDecode(outline []byte) (err error) {
 	if len(r.body) <= gateway.SmallBody {
 		return nil
 	}
-	values := countValues(r.body)
+	values := countValues(outline)
 	if values > maxValues {
 		return refuse(queueapi.Invalid, "the body has more than %d JSON values; one call is for 1 to %d messages", maxValues, queueapi.MaxBatch)
 	}

@@ -76,6 +76,7 @@ func (p *problem) send(w http.ResponseWriter) {
 type result struct {
 	OK        bool     `json:"ok"`
 	Job       string   `json:"job,omitempty"`
+	Identity  string   `json:"identity,omitempty"`
 	Partition *int32   `json:"partition,omitempty"`
 	Offset    *int64   `json:"offset,omitempty"`
 	Warning   string   `json:"warning,omitempty"`

@@ -79,11 +79,15 @@ const emptyObject = "{}"
 
 // decode reads the body as JSON, whatever its Content-Type is. Unknown fields are refused. A field
 // that is null counts as left out.
-func (r *request) decode(into any) error {
+func (r *request) decode(into any) error { return r.decodeOutlined(into, r.body) }
+
+// decodeOutlined is decode for a body that contains users' JSON. outline is the body without that JSON, to which the
+// checks of the number of values and of repeated fields do not apply.
+func (r *request) decodeOutlined(into any, outline []byte) error {
 	if !bytes.HasPrefix(bytes.TrimSpace(r.body), []byte("{")) {
 		return refuse(queueapi.Invalid, "the body must be a JSON object; /v1/openapi.json describes it")
 	}
-	if err := r.roomToDecode(); err != nil {
+	if err := r.roomToDecode(outline); err != nil {
 		return err
 	}
 	d := json.NewDecoder(bytes.NewReader(r.body))
@@ -98,7 +102,7 @@ func (r *request) decode(into any) error {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return refuse(queueapi.Invalid, "the body has more than one JSON value")
 	}
-	if name, ok := repeatedField(r.body); ok {
+	if name, ok := repeatedField(outline); ok {
 		return refuse(queueapi.Invalid, "an object in the body has the field %.50q twice; give it once", name)
 	}
 	return nil
@@ -138,7 +142,7 @@ func repeatedField(text []byte) (name string, ok bool) {
 func expected(wrong *json.UnmarshalTypeError) string {
 	field := wrong.Field[strings.LastIndex(wrong.Field, ".")+1:]
 	switch t := wrong.Type; {
-	case slices.Contains([]string{"delay", "ttl", "visibility", "backoff", "max_backoff", "max_running_time", "replace_waiting"}, field):
+	case slices.Contains([]string{"delay", "ttl", "visibility", "backoff", "max_backoff", "max_running_time", "replace_waiting", "keep_results"}, field):
 		return `a duration such as "30s"`
 	case t.Kind() == reflect.String:
 		return "a string"

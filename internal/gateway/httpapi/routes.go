@@ -25,6 +25,8 @@ type route struct {
 const (
 	maxMessagesBody = 4 << 20
 	maxOtherBody    = 64 << 10
+	// maxAckBody leaves room for the results of the acknowledged jobs.
+	maxAckBody = maxMessagesBody + maxOtherBody
 )
 
 var inGroup = []string{"group"}
@@ -35,8 +37,8 @@ var routes = []route{
 	{"PUT", "/v1/queues/{name}", []string{"group", "dry_run"}, maxOtherBody, (*request).create},
 	{"GET", "/v1/queues/{name}", inGroup, 0, (*request).describe},
 	{"DELETE", "/v1/queues/{name}", []string{"group", "topics"}, 0, (*request).remove},
-	{"POST", "/v1/queues/{name}/take", []string{"group", "max", "wait", "visibility"}, maxOtherBody, (*request).take},
-	{"POST", "/v1/queues/{name}/ack", inGroup, maxOtherBody, (*request).ack},
+	{"POST", "/v1/queues/{name}/take", []string{"group", "max", "wait", "visibility"}, maxAckBody, (*request).take},
+	{"POST", "/v1/queues/{name}/ack", inGroup, maxAckBody, (*request).ack},
 	{"POST", "/v1/queues/{name}/nack", inGroup, maxOtherBody, (*request).nack},
 	{"POST", "/v1/queues/{name}/snooze", inGroup, maxOtherBody, (*request).snooze},
 	{"POST", "/v1/queues/{name}/reject", inGroup, maxOtherBody, (*request).reject},
@@ -47,7 +49,7 @@ var routes = []route{
 	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key", "from", "republish"}, 0, (*request).redrive},
 	{"POST", "/v1/queues/{name}/retry-now", []string{"group", "q", "reason", "key", "max", "after", "dry_run"}, 0, (*request).retryNow},
 	{"GET", "/v1/queues/{name}/jobs", []string{"group", "q", "id", "key", "state", "max", "after"}, 0, reading((*request).findJobs)},
-	{"GET", "/v1/jobs/{job}", inGroup, 0, reading(onJob(queuewire.ShowJob))},
+	{"GET", "/v1/jobs/{job}", []string{"group", "wait", "identity"}, 0, (*request).showJob},
 	{"DELETE", "/v1/jobs/{job}", []string{"group", "from"}, 0, onJob(queuewire.DeleteJob)},
 	{"POST", "/v1/jobs/{job}/cancel", []string{"group", "running"}, 0, (*request).cancelJob},
 	{"POST", "/v1/jobs/{job}/run", inGroup, 0, onJob(queuewire.RunJob)},
@@ -136,6 +138,9 @@ func (a *api) handler(to *route) http.HandlerFunc {
 		if err == nil && to.body == maxMessagesBody {
 			err = r.maySend()
 			limit = r.limitOfMessages(raw)
+		}
+		if err == nil && to.body == maxAckBody {
+			err = r.maySendResults()
 		}
 		if err == nil {
 			err = r.readBody(limit)

@@ -39,19 +39,23 @@ func plainReceipts(body []byte, field string) (receipts []string, ok bool) {
 
 // takeAnswer is the answer of a take.
 type takeAnswer struct {
-	topic      string
-	visibility time.Duration
-	outcomes   bool // the worker isolates, and the cluster records attempts
-	isLast     func(*queueapi.Job) bool
-	jobs       []queueapi.Job
-	acks       []error
-	stream     io.Writer // if it is set, the answer is written to it piece by piece, and appendTo returns only the rest
+	topic        string
+	visibility   time.Duration
+	outcomes     bool // the worker isolates, and the cluster records attempts
+	keepsResults bool
+	isLast       func(*queueapi.Job) bool
+	jobs         []queueapi.Job
+	acks         []error
+	stream       io.Writer // if it is set, the answer is written to it piece by piece, and appendTo returns only the rest
 }
 
 func (a *takeAnswer) appendTo(b []byte) ([]byte, error) {
 	b = append(b, '{')
 	if a.outcomes {
 		b = append(b, `"outcomes":true,`...)
+	}
+	if a.keepsResults {
+		b = append(b, `"keep_results":true,`...)
 	}
 	b = append(b, `"messages":[`...)
 	for i := range a.jobs {

@@ -69,6 +69,7 @@ func (r *request) publishedOf(p *queueapi.Published) result {
 	one := resultOf(p.Err)
 	if one.OK {
 		one.Partition, one.Offset, one.Warning, one.Duplicate = &p.Partition, &p.Offset, r.rewordWarning(p.Warning), p.Duplicate
+		one.Identity = p.Identity.Token(p.Duplicate)
 		one.Job = queuewire.JobName{Topic: r.http.PathValue("name"), Partition: p.Partition, Offset: p.Offset}.String()
 	} else {
 		one.Error.Detail = r.reword(one.Error.Detail)

@@ -84,7 +84,7 @@ func (r request) settle(q *Queue, b *batch, of outcomeOf) error {
 		}
 		handles, places := make([]string, 0, maxEntries), make([]int, 0, maxEntries)
 		for i := first; i < len(b.entries); i++ {
-			if outcomes[i] == o {
+			if outcomes[i].Verdict == o.Verdict && outcomes[i].Time == o.Time {
 				handles, places, outcomes[i] = append(handles, all[i]), append(places, i), queueapi.Outcome{}
 			}
 		}

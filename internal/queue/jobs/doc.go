@@ -15,6 +15,7 @@
 //	copies.go                   what is published if its record is gone
 //	holders.go                  which topics have the dead letters of a queue
 //	single.go, single_dead.go   one job by its name; dead_find.go looks for its dead letter
+//	ending.go, completed.go     how a job has ended, and the list of results
 //	describe.go, state.go       a queue's state; summary.go does that for a list
 //	findings.go                 what holds up its jobs
 //	dead_count.go               counting dead letters by source queue

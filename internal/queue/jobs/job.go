@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/results"
 )
 
 // A Job is a record of a queue, together with its delivery state.
@@ -30,6 +31,9 @@ type Job struct {
 	Notes []string
 	// Unsure is the reason why a finished job could not be checked for a dead letter.
 	Unsure error
+	// Ending and Result are set by LookUpEnding.
+	Ending queuewire.Ending
+	Result *results.Record
 	// letters holds the job's dead letters, at most one per topic.
 	letters []*Letter
 
@@ -131,6 +135,10 @@ func WorkerOf(s *queuewire.JobState) string {
 // Told returns the job in its wire form, from which all JSON output is derived.
 func (j *Job) Told() queuewire.Job {
 	told := queuewire.Job{Name: j.Name, JobState: j.JobState, Others: j.Others, Notes: j.Notes}
+	told.Ending = j.Ending
+	if j.Result != nil {
+		told.Result = &j.Result.Result
+	}
 	told.MayBeDead = j.State == queuewire.Finished && j.Unsure != nil
 	if j.Letter != nil {
 		told.DeadSince = j.Letter.Record.Timestamp.UnixMilli()

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/results"
 )
 
 // Node is a Cluster inside a broker. It can also query leaders about single jobs. Kafka's protocol cannot do that, so
@@ -31,6 +32,12 @@ type Node interface {
 	ForDeadLetters() Node
 	// MayListDeadLetters reports whether the user may read a dead-letter topic and describe its group.
 	MayListDeadLetters(topic string) bool
+	// KeepResultsMillis returns how long a queue keeps results, or 0.
+	KeepResultsMillis(q Queue) int64
+	// ResultsTopic returns the topic that has a queue's results, or "".
+	ResultsTopic(q Queue) string
+	// Result returns the newest stored result of a job that the user may read, or nil.
+	Result(ctx context.Context, name queuewire.JobName, group string) (*results.Record, error)
 	// Index returns the node's index of dead letters.
 	Index() *Index
 	// Later runs work in the background on the caller's behalf. It does nothing if that user already has such work
@@ -65,7 +72,7 @@ func CheckCall(call *queuewire.JobCall, now time.Time) error {
 
 // Show returns a job with its state in every queue of its topic.
 func Show(ctx context.Context, n Node, name queuewire.JobName, group string) (*Job, error) {
-	j, err := LookUp(ctx, n, name, group, ToLook)
+	j, err := LookUpEnding(ctx, n, name, group)
 	if err != nil {
 		return nil, err
 	}

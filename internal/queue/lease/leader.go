@@ -208,11 +208,16 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 			return nil, err
 		}
 	}
+	if req.HasResults {
+		if o.Results, req.Jobs, err = cutReports(req.Jobs); err != nil {
+			return nil, err
+		}
+	}
 	offsets, reason, err := parseSettleBody(req.Jobs)
 	if err != nil {
 		return nil, err
 	}
-	if req.Fingerprints && len(fingerprints) != len(offsets) {
+	if req.Fingerprints && len(fingerprints) != len(offsets) || req.HasResults && len(o.Results) != len(offsets) {
 		return nil, peercall.ErrMalformed
 	}
 	switch {
@@ -228,7 +233,7 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 	}
 	o.Reason = reason
 	terms := share.Terms{Deliveries: req.Deliveries, Exact: req.Exact, Late: req.Late}
-	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, fingerprints, o.Verdict, o.options(), terms)
+	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, fingerprints, o.Verdict, o.options(), terms, o.Results...)
 	if err != nil {
 		return nil, err
 	}

@@ -34,6 +34,8 @@ type Outcome struct {
 	Reason string
 	// Error has the details for the job's history. It must be clipped, and empty while a leader may run release 0.5.
 	Error queuewire.JobError
+	// Results is empty, or has an entry for each receipt of an Ack. A job whose entry is nil gets no result.
+	Results []*queuewire.ResultReport
 	// Exact makes a receipt count only for its own delivery, limits a lease to 12 hours in all, and tells
 	// [ErrFinished] from [ErrEnded].
 	Exact bool
@@ -78,7 +80,11 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 			if !o.Exact && !o.Late {
 				r.deliveries = 0
 			}
-			jobs = append(jobs, settledJob{r, &errs[i]})
+			job := settledJob{receipt: r, result: &errs[i]}
+			if len(o.Results) > 0 {
+				job.report = o.Results[i]
+			}
+			jobs = append(jobs, job)
 		}
 	}
 	leases := splitByLease(jobs)
@@ -94,6 +100,7 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 type settledJob struct {
 	receipt
 	result *error // its element of Settle's result
+	report *queuewire.ResultReport
 }
 
 // splitByLease returns the groups of jobs that fit into one request, each sorted by offset.
@@ -128,10 +135,15 @@ func (l *Leases) settleLeases(ctx context.Context, q Queue, leases [][]settledJo
 func (l *Leases) settleLease(ctx context.Context, q Queue, jobs []settledJob, o Outcome) {
 	var offsets []int64
 	var fingerprints []uint64
+	hasResults := len(o.Results) > 0
+	o.Results = nil // from here on, there is one for each offset
 	for i, j := range jobs {
 		if i == 0 || j.offset != jobs[i-1].offset { // a caller may repeat a receipt
 			offsets = append(offsets, j.offset)
 			fingerprints = append(fingerprints, j.fingerprint)
+			if hasResults {
+				o.Results = append(o.Results, j.report)
+			}
 		}
 	}
 	results := l.settleOffsets(ctx, q.key(jobs[0].partition), jobs[0].receipt, offsets, fingerprints, o)
@@ -220,6 +232,10 @@ func (l *Leases) settleOffsets(ctx context.Context, key peercall.Key, of receipt
 		TimeMillis: o.Time.Milliseconds(), Jobs: settleBody(offsets, o.Reason),
 	}
 	req.Verdict, req.NotStarted = encodeVerdict(o.Verdict)
+	if len(o.Results) > 0 {
+		req.HasResults = true
+		req.Jobs = append(packReports(o.Results), req.Jobs...)
+	}
 	if o.Late && slices.Max(fingerprints) != 0 { // receipts of version 1 have none
 		req.Fingerprints, req.Jobs = true, append(appendFingerprints(nil, fingerprints), req.Jobs...)
 	}

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kbin"
+
 	"github.com/fanfold/fanfold/internal/binread"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
@@ -196,4 +198,32 @@ func readOffsets(r *binread.Reader) []int64 {
 		offsets[i] = r.Varint()
 	}
 	return offsets
+}
+
+// packReports encodes the number of result reports, and for each one a flag that is followed by the report if it is set.
+func packReports(reports []*queuewire.ResultReport) []byte {
+	b := kbin.AppendCompactArrayLen(nil, len(reports))
+	for _, r := range reports {
+		b = kbin.AppendBool(b, r != nil)
+		if r != nil {
+			b = r.Append(b)
+		}
+	}
+	return b
+}
+
+// cutReports reads what packReports has written, and returns the bytes after it.
+func cutReports(b []byte) (reports []*queuewire.ResultReport, rest []byte, _ error) {
+	from := kbin.Reader{Src: b}
+	count := from.CompactArrayLen()
+	if count < 0 || count > MaxJobs {
+		return nil, nil, peercall.ErrMalformed
+	}
+	reports = make([]*queuewire.ResultReport, count)
+	for i := range reports {
+		if from.Bool() {
+			reports[i] = queuewire.ReadResultReport(&from)
+		}
+	}
+	return reports, from.Src, from.Complete()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/lease"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/stackgrow"
 )
 
@@ -15,7 +16,7 @@ const ackLagsAtMost = 250 * time.Millisecond
 // AckAndTake acknowledges jobs and takes the next ones. Both are stored at the same time, so they can share a
 // sync. acks has nil, [LeaseEnded] or [RanTooLong] for each receipt. Any other error of a receipt fails the call.
 // After a failure the caller has no new jobs, and some receipts may be acknowledged.
-func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []string, take Take) (acks []error, jobs []Job, err error) {
+func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []string, take Take, results ...*queuewire.ResultReport) (acks []error, jobs []Job, err error) {
 	if len(receipts) == 0 {
 		jobs, err = s.Take(ctx, c, q, take)
 		return nil, jobs, err
@@ -27,7 +28,7 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 	go func() {
 		stackgrow.Grow()
 		var err error
-		acks, err = s.ackAll(ctx, c, q, receipts)
+		acks, err = s.ackAll(ctx, c, q, receipts, results)
 		acked <- err
 	}()
 	if take.Visibility != StayVisible { // such jobs cannot be given back
@@ -45,7 +46,7 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 	if err == nil && refusedBecauseOf(taken, receipts, acks) {
 		s.GiveBack(ctx, q, jobs)
 		jobs = nil
-		err = s.ackAgain(ctx, c, q, receipts, acks)
+		err = s.ackAgain(ctx, c, q, receipts, results, acks)
 	}
 	if err != nil {
 		s.GiveBack(ctx, q, jobs)
@@ -68,8 +69,8 @@ func refusedBecauseOf(taken []Job, receipts []string, acks []error) bool {
 }
 
 // ackAgain repeats the acks, and clears the errors of those that count now.
-func (s *Service) ackAgain(ctx context.Context, c Caller, q Queue, receipts []string, acks []error) error {
-	again, err := s.ackAll(ctx, c, q, receipts)
+func (s *Service) ackAgain(ctx context.Context, c Caller, q Queue, receipts []string, results []*queuewire.ResultReport, acks []error) error {
+	again, err := s.ackAll(ctx, c, q, receipts, results)
 	for i := range again {
 		if again[i] == nil {
 			acks[i] = nil
@@ -78,8 +79,8 @@ func (s *Service) ackAgain(ctx context.Context, c Caller, q Queue, receipts []st
 	return err
 }
 
-func (s *Service) ackAll(ctx context.Context, c Caller, q Queue, receipts []string) ([]error, error) {
-	errs, err := s.Settle(ctx, c, q, receipts, Outcome{Verdict: Ack})
+func (s *Service) ackAll(ctx context.Context, c Caller, q Queue, receipts []string, results []*queuewire.ResultReport) ([]error, error) {
+	errs, err := s.Settle(ctx, c, q, receipts, Outcome{Verdict: Ack, Results: results})
 	for _, failure := range errs {
 		if failure != nil && !ErrorOf(failure, Unavailable).Kind.EndsWork() {
 			return nil, failure

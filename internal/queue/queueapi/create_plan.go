@@ -90,6 +90,9 @@ func (m *making) plan(ctx context.Context) error {
 	if err != nil || m.Err != nil {
 		return err
 	}
+	if err := m.planResults(); err != nil {
+		return err
+	}
 	if err := m.s.Allow(m.caller, d.Needs...); err != nil {
 		return err
 	}

@@ -192,3 +192,16 @@ func (m *making) ensureDeadLetters(ctx context.Context, dead Queue) error {
 	m.Create(q)
 	return nil
 }
+
+// planResults creates or adjusts the results topic if the call changes how long results are kept. That topic is a part
+// of the queue, so it needs no permission of its own.
+func (m *making) planResults() error {
+	if m.made.Existed && m.has[setting.KeepResults] == m.wants[setting.KeepResults] {
+		return nil
+	}
+	err := inner(m.s).PlanResultsTopic(m.Plan, m.d.Queue)
+	if t := queue.ResultsTopic(m.Image, m.d.Queue); t != nil && m.Before.Topic(t.Name) == nil {
+		m.made.Created = append(m.made.Created, describeTopic(t))
+	}
+	return err
+}

@@ -176,6 +176,11 @@ func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error
 	}
 	other, _ := catalog.Harm(image, of)
 	r.deleted.Needed, r.deleted.GroupStays = other != nil || r.deleted.Kept != nil, catalog.HasQueues(r.Image, e.Group)
+	results := queue.ResultsTopic(image, e.Key())
+	if results != nil && (!withTopics || catalog.FirstOnTopic(image, results.Name).Works()) {
+		r.deleted.Kept = append(r.deleted.Kept, results.Name)
+		results = nil
+	}
 	if r.Define(r.d.Definitions...); !withTopics {
 		r.deleted.Kept = slices.DeleteFunc(append(of.Topics(), r.deleted.Kept...), func(name string) bool { return image.Topic(name) == nil })
 		return r.Err
@@ -199,6 +204,11 @@ func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error
 			gone = describeTopic(t)
 		}
 		r.deleted.Topics = append(r.deleted.Topics, gone)
+	}
+	if results != nil { // it is a part of the queue, so it needs no permission of its own
+		r.RestsOnTopic(results.Name)
+		r.Add(&cluster.DeleteTopic{ID: results.ID, TimeMs: r.s.Now().UnixMilli()})
+		r.deleted.Topics = append(r.deleted.Topics, describeTopic(results))
 	}
 	return r.Err
 }

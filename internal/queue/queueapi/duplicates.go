@@ -46,7 +46,7 @@ func (p *publishing) findDuplicates(ctx context.Context) {
 		m, r := &p.messages[i], &p.results[i]
 		headers := m.withID(m.Headers)
 		if id, _ := limiter.ReadID(headers); id != nil && r.Err == nil {
-			stored = append(stored, queue.Stored{Partition: r.Partition, Offset: r.Offset, Timestamp: p.timestamps[i], Key: m.Key, Headers: headers})
+			stored = append(stored, queue.Stored{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Identity.PublishedMillis, Key: m.Key, Headers: headers})
 			results = append(results, r)
 		}
 	}
@@ -56,6 +56,8 @@ func (p *publishing) findDuplicates(ctx context.Context) {
 			r.Err = errorf(Unavailable, "the message is stored, but it is not known whether it is a duplicate: %v; it is safe to send it again", err)
 		} else if first.Partition != r.Partition || first.Offset != r.Offset {
 			r.Partition, r.Offset, r.Duplicate = first.Partition, first.Offset, true
+			id, _ := limiter.ReadID(first.Headers) // it was read above
+			r.Identity = queuewire.IdentityOf(first.Timestamp, false, id)
 		}
 	}
 }

@@ -29,12 +29,16 @@ const (
 // Turn admits a call that manages queues, when few enough others run. Users and topics have fair shares, so that slow
 // calls about one topic wait only for each other. The topic may be empty. After nil, the caller calls end.
 func (s *Service) Turn(ctx context.Context, c Caller, topic string) (_ context.Context, end func(), _ error) {
+	return s.turnIn(ctx, s.managing, c, topic)
+}
+
+func (s *Service) turnIn(ctx context.Context, turns *budget.Fair, c Caller, topic string) (_ context.Context, end func(), _ error) {
 	ctx, leave, err := s.Begin(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, ManageWithin)
-	turn := s.managing.Claim(budget.Owner{User: c.Principal.Name, Part: topic})
+	turn := turns.Claim(budget.Owner{User: c.Principal.Name, Part: topic})
 	end = func() {
 		turn.Release()
 		cancel()
@@ -180,6 +184,9 @@ func (s *Service) Redrive(ctx context.Context, c Caller, r jobs.Redrive) (result
 
 // Job shows or changes one job, and returns it as it is afterwards.
 func (s *Service) Job(ctx context.Context, c Caller, call queuewire.JobCall) (*queuewire.Job, error) {
+	if call.Action == queuewire.WaitForJob {
+		return s.AwaitJob(ctx, c, call, nil)
+	}
 	if err := jobs.CheckCall(&call, s.Now()); err != nil {
 		return nil, jobsError(err, Invalid)
 	}
@@ -210,8 +217,10 @@ func (s *Service) onJob(ctx context.Context, c Caller, call *queuewire.JobCall) 
 	switch call.Action {
 	case queuewire.ShowJob:
 		err = s.withNode(ctx, c, call.Queue(), func(ctx context.Context, n jobs.Node) (err error) {
-			job, err = jobs.Show(ctx, n, call.Name, call.Group)
-			return err
+			if job, err = jobs.Show(ctx, n, call.Name, call.Group); err != nil {
+				return err
+			}
+			return job.CheckIdentity(call.Identity)
 		})
 	case queuewire.RetryJob, queuewire.DeleteJob:
 		err = s.withNode(ctx, c, call.Queue(), func(ctx context.Context, n jobs.Node) (err error) {

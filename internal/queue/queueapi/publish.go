@@ -46,6 +46,8 @@ type Published struct {
 	// Duplicate says that the queue with the topic's name makes no job of the message. Partition and
 	// Offset are then those of the first message with its id.
 	Duplicate bool
+	// Identity is that of the stored message. Its IDHash is set only for a duplicate.
+	Identity queuewire.Identity
 }
 
 func sizeOf(key, value []byte, headers []Header) int {
@@ -136,9 +138,6 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 	defer s.calls.Done()
 	p := publishing{queues: inner(s), copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
 	p.dedupGroup = s.dedupGroup(topic, messages)
-	if p.dedupGroup != "" {
-		p.timestamps = make([]int64, len(messages))
-	}
 	byPartition := p.place(s.anyPartition(t))
 	var wg sync.WaitGroup
 	for number, places := range byPartition {
@@ -148,7 +147,8 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 			wg.Go(func() { p.sendAll(ctx, number, places) })
 		}
 	}
-	if wg.Wait(); p.timestamps != nil {
+	wg.Wait()
+	if p.dedupGroup != "" {
 		p.findDuplicates(ctx)
 	}
 	return p.results, nil
@@ -186,8 +186,7 @@ type publishing struct {
 	topic      *cluster.Topic
 	messages   []Message
 	results    []Published
-	dedupGroup string  // of the queue that reports duplicates; "": none does
-	timestamps []int64 // nil unless there is such a queue
+	dedupGroup string // of the queue that reports duplicates; "": none does
 	// redriven is the timestamp of copies that a redrive publishes, or 0. Large ones are compressed, because the
 	// topic may have taken their originals only so.
 	redriven int64
@@ -293,7 +292,7 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 			n = len(places)
 		}
 		for i, place := range places[:n] {
-			p.results[place] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable)}
+			p.results[place] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable), Identity: p.results[place].Identity}
 			p.results[place].Warning = warningOf(stored.Ignored & p.messages[place].asks())
 		}
 		places = places[n:]
@@ -397,9 +396,7 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 		if m.TTL != nil {
 			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderTTL), Value: strconv.AppendInt(nil, m.TTL.Milliseconds(), 10)})
 		}
-		if p.timestamps != nil {
-			p.timestamps[place] = now
-		}
+		p.results[place].Identity.PublishedMillis = now
 		b.Append(now, m.Key, m.Value, m.withID(headers))
 	}
 	batch, err := b.Build(make([]byte, 0, b.Bytes()))

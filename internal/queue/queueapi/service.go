@@ -36,10 +36,12 @@ type Service struct {
 	awaited     atomic.Pointer[awaitedHosts]
 
 	managing *budget.Fair // see Turn
+	endings  *budget.Fair // turns for the lookups of waiting clients
 	memos    deadMemos
 	dead     deadIndex
 
 	waiting        atomic.Int32                                 // long polls
+	awaitingJobs   atomic.Int32                                 // callers of AwaitJob
 	routedTo       atomic.Pointer[func(Caller, Queue) []string] // see SetRouter
 	boundElsewhere atomic.Pointer[func(Queue) []string]
 
@@ -57,6 +59,7 @@ type Service struct {
 // New returns a Service. Close it before the broker.
 func New(queues *queue.Service, gate queue.Gate, memory *Memory) *Service {
 	s := &Service{Memory: memory, queues: queues, gate: gate, managing: budget.NewFair(maxManaging)}
+	s.endings = budget.NewFair(maxManaging)
 	s.memos.of = map[memoKey]*deadMemo{}
 	s.streamReads.underWay = map[streamRead]*sharedRead{}
 	s.streamReads.pages = map[streamUser][]*heldPage{}

@@ -6,10 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -93,6 +96,14 @@ func CauseOf(err error) Cause {
 	return ""
 }
 
+// IsOutage reports whether a call has failed because brokers are unavailable, so that a wait for a job should continue.
+func IsOutage(err error) bool {
+	if code, ok := errors.AsType[*kerr.Error](err); ok {
+		return code.Retriable && code != kerr.UnknownTopicOrPartition || code == kerr.BrokerNotAvailable
+	}
+	return errors.As(err, new(net.Error)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || kgo.IsRetryableBrokerErr(err)
+}
+
 // TimedRequest has franz-go wait longer for the answer, on a connection where it holds up no other requests.
 type TimedRequest struct {
 	*kmsg.DescribeClusterRequest
@@ -132,6 +143,9 @@ func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	}
 	if a != nil && a.Failure != nil && strings.Contains(a.Failure.Text, `unknown field "retry_for_ms"`) {
 		a.Failure.Text = NoRetryFor
+	}
+	if a != nil && a.Failure != nil && c.Job != nil && c.Job.Action == WaitForJob && strings.Contains(a.Failure.Text, "unknown field") {
+		a.Failure.Text = "waiting for a job needs Fanfold 0.7 or later; upgrade the brokers"
 	}
 	return a, err
 }

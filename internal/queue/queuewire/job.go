@@ -59,6 +59,9 @@ const (
 // CancelRunningJob is CancelJob, also for a job that a worker has.
 const CancelRunningJob JobAction = "cancel running"
 
+// WaitForJob is ShowJob once the job has ended. If JobCall.WaitMillis pass first, the answer has only the job's name.
+const WaitForJob JobAction = "wait"
+
 // RetryNow ends the backoff of many retrying jobs. It is an action of ChangeJobs.
 const RetryNow JobAction = "retry now"
 
@@ -73,6 +76,10 @@ type JobCall struct {
 	Name   JobName   `json:"job"`
 	Group  string    `json:"group"`
 	Action JobAction `json:"action,omitempty"`
+
+	// Identity is an optional Identity.Token for ShowJob and WaitForJob. They refuse any other job with that name.
+	Identity   string `json:"identity,omitempty"`
+	WaitMillis int64  `json:"wait_ms,omitempty"`
 
 	// RescheduleJob has one of these. The delay counts by the brokers' clock.
 	AtMillis    *int64 `json:"at,omitempty"` // since 1970
@@ -150,6 +157,9 @@ type Job struct {
 	MayBeDead bool `json:"may_be_dead,omitempty"`
 	// DeadSince is the timestamp of its dead letter, in milliseconds since 1970.
 	DeadSince int64 `json:"dead_since,omitempty"`
+	// Ending and Result are only set for a job that was asked for by its name.
+	Ending Ending  `json:"ending,omitempty"`
+	Result *Result `json:"result,omitempty"`
 }
 
 // JobRecord is what a job says.

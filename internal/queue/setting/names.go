@@ -29,6 +29,7 @@ const (
 	LimitAt       = "fanfold.delivery.limit.at"
 
 	ReplaceWaiting = "fanfold.replace.waiting.ms"
+	KeepResults    = "fanfold.results.keep.ms"
 
 	TTL        = "fanfold.expiry.ttl.ms"
 	TTLFrom    = "fanfold.expiry.from"
@@ -54,6 +55,7 @@ const (
 // The configs of a topic that concern its queues.
 const (
 	TakesDeadLetters = "errors.deadletterqueue.group.enable"
+	ResultsOf        = "fanfold.results.of"
 	DeleteFinished   = "fanfold.delete.finished"
 )
 

@@ -65,6 +65,7 @@ var All = []Setting{
 	{Config: ReplaceWaiting, Kind: Duration, Flag: "replace-waiting", Field: "replace_waiting", Off: "0", Traits: Private | Unattended},
 	{Config: DedupWindow, Kind: Duration, Flag: "dedup-window", Field: "dedup_window", Off: "0", Traits: Private | Unattended},
 	{Config: DedupScope, Traits: Private},
+	{Config: KeepResults, Kind: Duration, Flag: "keep-results", Field: "keep_results", Off: "0", Traits: Private},
 
 	{Config: Rate, Flag: "rate", Field: "rate", Off: "none", Traits: WholeGroup},
 	{Config: KeyRate, Flag: "key-rate", Field: "key_rate", Off: "none", Traits: WholeGroup},

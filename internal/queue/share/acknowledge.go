@@ -24,6 +24,8 @@ type Options struct {
 	Reason string        // why the delivery has failed, or why the work could not be done for now
 	// Error has the details of the failure, for the history. It must be clipped. Without a type and a message, Reason is its message.
 	Error queuewire.JobError
+	// Result makes an Ack add its records to Partition.TakeSuccesses.
+	Result *queuewire.ResultReport
 	// Transaction is for AckIn, and only for that.
 	Transaction Transaction
 	// Ran is for an extension: for how long the member has worked on the records. 0 says nothing.

@@ -133,6 +133,9 @@ func (p *Partition) usedUp(r *run) bool {
 
 // endAttempt ends the delivery of the acquired records from first to last.
 func (p *Partition) endAttempt(first, last int64, v Verdict, o *Options) {
+	if v == Ack && o.Result != nil {
+		p.noteSuccesses(first, last, o.Result)
+	}
 	if rules[v].fate == finished {
 		p.change(first, last, (*run).finish)
 		return

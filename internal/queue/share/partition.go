@@ -13,6 +13,8 @@ import (
 // Config says how a share group treats the records of a partition. It may change at any
 // time (SetConfig).
 type Config struct {
+	// KeepsResults says that workers should be asked for Options.Result.
+	KeepsResults bool
 	LockDuration time.Duration // how long a member has for a delivery: share.record.lock.duration.ms
 	MaxRunning   time.Duration // how long a delivery may run, however often it is renewed (stop.go); 0: no limit
 	// DeliveryLimit is how many deliveries of a record may fail before it is given up:
@@ -58,6 +60,9 @@ type Config struct {
 // Partition is the delivery state of one share group in one partition: which records are available,
 // locked or finished. It is not safe for concurrent use.
 type Partition struct {
+	successes    []Success // see TakeSuccesses
+	successBytes int
+
 	cfg   Config
 	pages *spill.Store
 	err   error // the first error from reading a page

@@ -9,32 +9,40 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// Findings reports the queues whose dead letters this node cannot write. It leaves out the cause, which may
+// Findings reports the queues whose dead letters or results this node cannot write. It leaves out the cause, which may
 // name a topic that the caller may not see.
 func (h *Hub) Findings() (found []finding.Finding) {
 	h.mu.Lock()
 	all := h.all()
 	h.mu.Unlock()
-	failing := map[queuewire.Queue]bool{}
+	failing := map[queuewire.Queue]string{}
 	for _, p := range all {
-		if p.cannotWriteDeadLetters() {
-			failing[queuewire.Queue{Topic: h.topicName(p.key), Group: p.key.Group}] = true
+		if what := p.failingWrites(); what != "" {
+			failing[queuewire.Queue{Topic: h.topicName(p.key), Group: p.key.Group}] = what
 		}
 	}
-	for q := range failing {
+	for q, what := range failing {
 		found = append(found, finding.Finding{
 			Severity: finding.Warning, Topic: q.Topic, Group: q.Group,
-			What: fmt.Sprintf("%s cannot write its dead letters, so those jobs stay in the queue", q),
+			What: fmt.Sprintf("%s %s", q, what),
 			Fix:  "see the cause: fanfold queue describe " + q.Args(),
 		})
 	}
 	return found
 }
 
-func (p *Partition) cannotWriteDeadLetters() bool {
+// failingWrites describes what the partition cannot write, or returns "".
+func (p *Partition) failingWrites() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.gone == nil && p.mu.deadLetterWriter.why != "" && p.mu.share.Count(share.Archiving) > 0
+	switch {
+	case p.mu.gone != nil:
+	case p.mu.resultsFailure != "":
+		return "cannot store its results, so its jobs are not acknowledged"
+	case p.mu.deadLetterWriter.why != "" && p.mu.share.Count(share.Archiving) > 0:
+		return "cannot write its dead letters, so those jobs stay in the queue"
+	}
+	return ""
 }
 
 // DeadJobFindings reports the queues whose jobs have recently died on this node.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/clock"
 	"github.com/fanfold/fanfold/internal/pauseclock"
+	"github.com/fanfold/fanfold/internal/queue/results"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/spill"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -50,6 +51,8 @@ type Config struct {
 	Store      Store
 	// DeadLetters stores the records that groups give up, if their configs ask for that.
 	DeadLetters DeadLetters
+	// StoreResults makes one attempt to store the results of a partition's jobs. It may be nil if no worker reports any.
+	StoreResults func(ctx context.Context, k share.Key, records []results.Record) error
 	// Limiter may be nil if no group has limits or deduplication.
 	Limiter Limiter
 	// Rules returns the current configs of a share partition's queue.

@@ -31,14 +31,16 @@ func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobS
 	states := make([]queuewire.JobState, len(offsets))
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		finished := false
+		unstored := false
 		for i, offset := range offsets {
 			states[i] = p.jobState(offset, delays[i])
 			finished = finished || states[i].State == queuewire.Finished
+			unstored = unstored || states[i].State == queuewire.Finished && offset >= min(s.Start(), s.StoredStart())
 		}
 		if len(offsets) == 1 && !finished {
 			states[0].History = historyOf(s, offsets[0])
 		}
-		return !finished || s.Stored(token)
+		return !unstored || s.Stored(token)
 	})
 	return states, err
 }

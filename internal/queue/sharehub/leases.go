@@ -114,8 +114,10 @@ func (p *Partition) EndWaits(ctx context.Context, cutOff bool) error {
 
 // Settle applies one verdict to those of the records that the member holds, and
 // returns its standing for each, when that is stored. offsets must ascend. fingerprints is nil, or has
-// for each the Fingerprint of the record that a late member means, or 0.
-func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, fingerprints []uint64, t share.Verdict, o share.Options, terms share.Terms) (standings []share.Standing, err error) {
+// for each the Fingerprint of the record that a late member means, or 0. reports is empty, or has the Options.Result of each.
+func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, fingerprints []uint64, t share.Verdict, o share.Options, terms share.Terms,
+	reports ...*queuewire.ResultReport,
+) (standings []share.Standing, err error) {
 	standings = make([]share.Standing, len(offsets))
 	var refused error
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
@@ -130,6 +132,9 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 		for i, offset := range offsets {
 			terms := terms
 			terms.Late = terms.Late && !others[offset]
+			if len(reports) > 0 {
+				o.Result = reports[i]
+			}
 			standings[i] = s.Stand(now, member, offset, t, &o, terms)
 			if standings[i].HasLock() {
 				acks = append(acks, share.Acknowledgement{First: offset, Last: offset, Verdicts: types, Options: o})
@@ -285,7 +290,7 @@ func (p *Partition) Watch(longest time.Duration, done func(ready int64, err erro
 // count, although they may be delayed or blocked. The caller holds mu.
 func (p *Partition) available(now time.Time) int64 {
 	limits := share.Limits{Most: math.MaxInt64}
-	if p.leaving.Load() > 0 || p.hub.stopping.Load() || !p.limitFetch(now, &limits) {
+	if p.withholdsJobs() || !p.limitFetch(now, &limits) {
 		return 0
 	}
 	first, _, ok := p.mu.share.Next(now)

@@ -89,6 +89,10 @@ type Partition struct {
 		stuckAt  int64                    // the end of the log when reading ahead last failed
 		watching bool                     // the log calls Advanced
 
+		resultsFailure string // why results cannot be stored; empty: they can
+		// endWaiters has the offset for which each caller of AwaitEnd waits.
+		endWaiters map[chan struct{}]int64
+
 		removed   removals
 		flow      flowMeter
 		admission *admission // nil: no batch is refused
@@ -126,6 +130,8 @@ type Taken struct {
 	ByKey []share.Delivery
 	// LossLimit is share.Partition.LossLimit for the member that has got the deliveries.
 	LossLimit int
+	// KeepsResults says that the member should report the results of the deliveries.
+	KeepsResults bool
 
 	main          log.Range   // the batches that were read first: see Parts
 	before, after []log.Range // further batches
@@ -196,7 +202,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		return Taken{ready: p.available(now)}, nil
 	}
 	limits := p.limits(now, f)
-	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.leaving.Load() > 0 || p.hub.stopping.Load() {
+	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.withholdsJobs() {
 		return Taken{}, nil
 	}
 	if p.catchUp(); !f.waiting && (!f.Holder || !p.mu.holderWaits) {
@@ -248,6 +254,12 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 			return Taken{}, nil
 		}
 	}
+}
+
+// withholdsJobs reports whether nothing may be delivered now. While results cannot be stored, a delivered job could not be
+// acknowledged. The caller holds mu.
+func (p *Partition) withholdsJobs() bool {
+	return p.leaving.Load() > 0 || p.hub.stopping.Load() || p.mu.resultsFailure != "" || p.mu.share.SuccessBytes() > maxUnstoredResultBytes
 }
 
 // sameKeySpan is among how many records a fetch with Limits.SameKey looks for those of one key.

@@ -43,7 +43,11 @@ func (p *Partition) save() {
 	p.mu.gathering.began = time.Now()
 	p.mu.gathering.until = time.Time{}
 	s := share.Save{Key: p.key, Epoch: p.epoch, Session: p.session, Number: p.mu.saves, Changes: changes}
-	store.Save(p.ctx, s, func(err error) { p.saved <- err })
+	if successes := p.mu.share.TakeSuccesses(); len(successes) > 0 {
+		p.saveAfterResults(s, successes)
+	} else {
+		store.Save(p.ctx, s, func(err error) { p.saved <- err })
+	}
 	if !p.mu.writing {
 		p.mu.writing = true
 		p.hub.wg.Go(p.awaitWrites)
@@ -99,6 +103,7 @@ func (p *Partition) written(err error) (more bool) {
 	}
 	answered := p.mu.share.Written(p.hub.now())
 	p.answer(answered, nil)
+	p.wakeEndWaiters()
 	if replicated := p.hub.cfg.Replicated; replicated != nil && replicated() {
 		p.mu.gathering.written(time.Now(), len(answered), p.mu.share.Callers())
 	}

@@ -175,6 +175,7 @@ func (p *Partition) acquire(now time.Time, f *Fetch, limits share.Limits, k *log
 		return Taken{}
 	}
 	p.measure(now, f.Member, 0)
+	t.KeepsResults = p.mu.config.KeepsResults
 	t.LossLimit = p.mu.share.LossLimit(&limits.Worker)
 	t.main = k.part(records, t.Deliveries)
 	t.at = p.delivered(f, t.Deliveries)

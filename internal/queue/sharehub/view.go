@@ -89,6 +89,9 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, listing queu
 		v.Warning = "jobs wait for the leader of a partition of __share_group_limits, which decides on limits and duplicates and does not answer"
 	}
 	v.Warning = p.tieringWarning(v.Warning)
+	if why := p.mu.resultsFailure; why != "" {
+		v.Warning = "results cannot be stored, so jobs are neither acknowledged nor delivered: " + why
+	}
 	if runs > 0 {
 		for _, i := range p.mu.share.List(p.hub.now(), from, runs, listing) {
 			v.Runs = append(v.Runs, runOf(i))

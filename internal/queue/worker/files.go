@@ -21,6 +21,7 @@ const (
 	delayFile  = "JOB_DELAY_FILE"
 	snoozeFile = "JOB_SNOOZE_FILE"
 	reasonFile = "JOB_REASON_FILE"
+	resultFile = "JOB_RESULT_FILE"
 )
 
 // shutdownFile is the variable with the name of a file that the worker creates when it begins to shut down.
@@ -34,7 +35,7 @@ type jobFiles struct{ dir string }
 func newJobFiles() (jobFiles, error) {
 	dir, err := os.MkdirTemp("", "fanfold-job-")
 	if err != nil {
-		return jobFiles{}, fmt.Errorf("%s, %s and %s are not set: %w", delayFile, snoozeFile, reasonFile, err)
+		return jobFiles{}, fmt.Errorf("%s, %s, %s and %s are not set: %w", delayFile, snoozeFile, reasonFile, resultFile, err)
 	}
 	return jobFiles{dir}, nil
 }
@@ -45,7 +46,7 @@ func (f jobFiles) variables() []string {
 	}
 	return []string{
 		delayFile + "=" + f.path(delayFile), snoozeFile + "=" + f.path(snoozeFile), reasonFile + "=" + f.path(reasonFile),
-		shutdownFile + "=" + f.path(shutdownFile),
+		shutdownFile + "=" + f.path(shutdownFile), resultFile + "=" + f.path(resultFile),
 	}
 }
 
@@ -76,6 +77,7 @@ type jobReport struct {
 	snooze  time.Duration // 0: nothing
 	unclear bool          // it wants a snooze, but the time cannot be read
 	reason  string
+	result  any   // for client.Message.SetResult; nil: nothing
 	err     error // why some of it cannot be read
 }
 
@@ -85,6 +87,7 @@ func (f jobFiles) take() (report jobReport) {
 		return report
 	}
 	defer os.RemoveAll(f.dir)
+	report.result = readResult(f.path(resultFile))
 	report.delay, report.err = f.readDelay(delayFile)
 	var err error
 	report.snooze, err = f.readDelay(snoozeFile)

@@ -174,6 +174,9 @@ func (w *worker) do(owned context.Context, job *client.Message, end context.Canc
 			w.Warn(fmt.Errorf("%s: exit status 0: the job is done, and the delay in %s does not count; end with 75 to have the job again (this is told once)", jobName(job), delayFile))
 		})
 	}
+	if v.action == jobDone && wrote.result != nil {
+		job.SetResult(wrote.result)
+	}
 	v.add(wrote)
 	if ended == nil || v.action == jobInterrupted {
 		v.snooze(wrote)

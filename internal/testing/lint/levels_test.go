@@ -16,6 +16,7 @@ var levelReaders = []string{
 	"internal/featurelevel/",     // the state of an upgrade, as operators see it
 	"cmd/fanfold/serve.go",       // a starting node reports an upgrade that is not finalized
 	"internal/queue/attempts.go", // histories, isolation and the ids of takes are new in 0.6
+	"internal/queue/results.go",  // a leader that waits for the end of a job is new in 0.7
 
 	"internal/queue/mirror_ops.go",       // copies of the states of queues are new in 0.6
 	"internal/mirror/mirrorplan/plan.go", // the ancestry of a mirror's source is new in 0.6

@@ -51,6 +51,7 @@ var storage = []string{"log", "partition", "replication", "internal/node", "inte
 var queueCore = []string{
 	"internal/queue/share", "internal/queue/sharehub", "internal/queue/sharestate", "internal/queue/deadletter", "internal/queue/spill",
 	"internal/queue/lease", "internal/queue/limiter", "internal/queue/adviser", "internal/queue/retention", "internal/queue/removal",
+	"internal/queue/results",
 }
 
 // barriers lists what some trees may not import, although it is below them.

@@ -25,12 +25,26 @@ func operate(group string) step {
 		command("queue delete --yes"+q), missing("/v1/queues/"+path))
 }
 
+var (
+	keepsResults  = all(command("queue create @ -p 1 --keep-results 1h"), spread)
+	ackWithResult = api("POST /v1/queues/@/ack", `{"receipts":["{receipt}"],"results":[{"value":"the-result"}]}`)
+)
+
 // roleRows do what the manual says of the roles of `acl add`. Those of the library are in its table.
 var roleRows = []row{
 	{"producer", "--producer @", queue, steps{balanced(
 		command("produce @"), publish, sqs("GetQueueUrl", `"QueueName":"@"`, "/@"), sqsSend, connected(amqpPublish("", "@")), consolePublish,
 	), ready("@", 5)}},
 	{"producer (SNS)", "--producer @-t", snsSubscribed, steps{balanced(snsPublish), ready("@", 1)}},
+	{"observer, job wait (unreleased)", "--observer @", all(keepsResults, publish, take, ackWithResult), steps{balanced(
+		command("job wait @:0:0", "^the-result"), command("job show @:0:0", "result +the-result"),
+		api("GET /v1/jobs/@:0:0?wait=30s", "", `"ending":"succeeded"`, `"value":"the-result"`),
+		fails(command("queue work @ --exec cat --exit"), "group"),
+	)}},
+	{"worker (results) (unreleased)", "--worker @", all(keepsResults, publish), steps{
+		take, ackWithResult, asAdmin(command("job wait @:0:0", "^the-result")),
+	}},
+	{"operator (results) (unreleased)", "--operator @", nil, steps{keepsResults, publish, take, ackWithResult, command("job wait @:0:0", "^the-result")}},
 	{"worker", "--worker @", queueWithJob, steps{balanced(
 		take, ack, ready("@", 0),
 		addJob, sqs("GetQueueUrl", `"QueueName":"@"`, "/@"), sqsReceive(queueURL), sqsDelete, ready("@", 0),

@@ -19,6 +19,7 @@ import (
 
 var jobRoutes = []route{
 	{"GET /jobs", (*request).jobsPage},
+	{"GET /jobs/completed", (*request).completedPage},
 	{"GET /jobs/errors", (*request).frequentErrors},
 	{"GET /jobs/download", (*request).downloadJobs},
 }

@@ -259,6 +259,7 @@ func (r *request) queueHead(current string) (*queueHead, error) {
 		}
 		h.Tabs = append(h.Tabs, t)
 	}
+	h.Tabs = append(h.Tabs, tab{Label: "Completed", URL: q.URL("/jobs/completed"), Current: current == "Completed"})
 	h.Tabs = append(h.Tabs, tab{Label: "Find a job", URL: q.URL("/jobs/search"), Current: current == "Find a job"})
 	h.Tabs = append(h.Tabs, tab{Label: "Settings", URL: q.URL("/queue/settings"), Current: current == "Settings"})
 	return h, nil

@@ -137,6 +137,7 @@ var mainSettings = [][2]string{
 	{setting.DeadLetters, "Dead letters"},
 	{setting.Order, "Order"},
 	{setting.ReplaceWaiting, "Replacement limit"},
+	{setting.KeepResults, "Keep results for"},
 	{setting.Delays, "Delays"},
 	{setting.Priorities, "Priorities"},
 	{setting.Fair, "Fairness"},

@@ -96,7 +96,7 @@ func (r *request) connect(ctx context.Context, opts ...kgo.Opt) (*admin.Client, 
 }
 
 // cluster returns the cluster as package jobs needs it, with the caller's rights, for the time of the request.
-func (r *request) cluster() jobs.Cluster { return r.queues.Cluster(r.ctx, r.caller) }
+func (r *request) cluster() jobs.Node { return r.queues.Cluster(r.ctx, r.caller) }
 
 // formCopies is how many copies of a body the parsing of a form makes.
 const formCopies = 3

@@ -82,7 +82,7 @@ func (r *request) aclRights() (rights []admin.ACLWords, gaps []string, _ error) 
 		return nil, nil, err
 	}
 	roles := admin.Roles{Group: strings.TrimSpace(r.get("group"))}
-	role := map[string]*string{"producer": &roles.Producer, "worker": &roles.Worker, "operator": &roles.Operator}[r.get("role")]
+	role := map[string]*string{"producer": &roles.Producer, "worker": &roles.Worker, "observer": &roles.Observer, "operator": &roles.Operator}[r.get("role")]
 	if role == nil {
 		if w.Operations == "" {
 			return nil, nil, invalid("tick at least one operation")

@@ -1,0 +1,115 @@
+package queueapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/results"
+	"github.com/fanfold/fanfold/internal/queue/share"
+	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// lookupBackoff has the pauses between the lookups of a job whose ending cannot be determined yet.
+var lookupBackoff = wait.Backoff{First: 20 * time.Millisecond, Max: time.Second}
+
+// AwaitJob returns a job as soon as it has ended. If the wait is over first, or endWait is closed, the job has no Ending.
+// It then has its current state if the action is ShowJob, and otherwise only its name.
+//
+// A waiting caller holds no turn. Many waits can end at once, so their lookups have turns of their own.
+func (s *Service) AwaitJob(ctx context.Context, c Caller, call queuewire.JobCall, endWait <-chan struct{}) (*queuewire.Job, error) {
+	if call.WaitMillis < 0 || call.WaitMillis > MaxWait.Milliseconds() {
+		return nil, errorf(Invalid, "one call waits for a job from 0s to %v; repeat the call to wait longer", MaxWait)
+	}
+	if err := s.allowOn(c, call.Queue(), OpCount, OpRead); err != nil {
+		return nil, err
+	}
+	ctx, leave, err := s.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	defer s.awaitingJobs.Add(-1)
+	if s.awaitingJobs.Add(1) > MaxWaiting {
+		return nil, errorf(Throttled, "%d clients are waiting for jobs at this node, which is the limit; ask another node", MaxWaiting)
+	}
+	job, err := s.awaitEnding(ctx, c, &call, endWait)
+	switch {
+	case job != nil || err != nil:
+		return job, err
+	case call.Action == queuewire.ShowJob:
+		return s.lookUpEnding(ctx, c, &call)
+	}
+	return &queuewire.Job{Name: call.Name, JobState: queuewire.JobState{Group: call.Group, State: queuewire.Unknown}}, nil
+}
+
+// awaitEnding returns nil if the wait is over. It checks the job at least once.
+func (s *Service) awaitEnding(ctx context.Context, c Caller, call *queuewire.JobCall, endWait <-chan struct{}) (*queuewire.Job, error) {
+	parking, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { // cancel ends it
+		select {
+		case <-endWait:
+			cancel()
+		case <-parking.Done():
+		}
+	}()
+	deadline := time.Now().Add(units.Millis(call.WaitMillis))
+	for lookups := 0; ; {
+		e, err := s.queueOfJob(ctx, c, call.Queue(), call.Name.Partition, []Operation{OpCount, OpRead})
+		if err != nil {
+			return nil, err
+		}
+		key := share.Key{Group: e.Group, Topic: e.Log.ID, Partition: call.Name.Partition}
+		if inner(s).AwaitJobEnd(parking, key, call.Name.Offset, time.Until(deadline)) {
+			job, err := s.lookUpEnding(ctx, c, call)
+			if err == nil && job.Ending != "" || err != nil && ErrorOf(err, Unavailable).Kind != Unavailable {
+				return job, err
+			}
+			wait.For(parking, min(lookupBackoff.Pause(lookups), time.Until(deadline)))
+			lookups++
+		}
+		if parking.Err() != nil || time.Until(deadline) < time.Millisecond {
+			return nil, nil
+		}
+	}
+}
+
+// lookUpEnding leaves out the job's states in other queues, which a waiting client does not need.
+func (s *Service) lookUpEnding(ctx context.Context, c Caller, call *queuewire.JobCall) (*queuewire.Job, error) {
+	ctx, end, err := s.turnIn(ctx, s.endings, c, call.Name.Topic)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	job, err := jobs.LookUpEnding(ctx, s.Cluster(ctx, c), call.Name, call.Group)
+	if err == nil {
+		err = job.CheckIdentity(call.Identity)
+	}
+	if err != nil {
+		return nil, jobsError(err, Unavailable)
+	}
+	if job.Ending == queuewire.EndedWithoutResult && !s.KeepsResults(call.Queue()) {
+		job.Notes = append(job.Notes, "Its queue keeps no results, so it is not known whether the job succeeded or was removed.")
+	}
+	return new(job.Told()), nil
+}
+
+// KeepsResults reports whether the workers of a queue should report results.
+func (s *Service) KeepsResults(q Queue) bool { return inner(s).KeepResultsMillis(q) > 0 }
+
+func (v *callerView) KeepResultsMillis(q Queue) int64 { return inner(v.s).KeepResultsMillis(q) }
+
+func (v *callerView) Result(ctx context.Context, name queuewire.JobName, group string) (*results.Record, error) {
+	return inner(v.s).FindResult(ctx, name, group)
+}
+
+func (v *callerView) ResultsTopic(q Queue) string {
+	if t := queue.ResultsTopic(inner(v.s).Image(), q); t != nil {
+		return t.Name
+	}
+	return ""
+}

@@ -21,6 +21,10 @@ async def check(tasks: Tasks) -> None:
     assert_type(await fetch("a"), str)
     assert_type(send.using(delay=60, key="a").enqueue(to="a"), Enqueued[int])
     assert_type(await send.enqueue_async("a", subject="b"), Enqueued[int])
+    assert_type(send.enqueue("a").result(timeout=30), int)
+    assert_type(fetch.from_ref("pages:0:0").result(), str)
+    assert_type(await fetch.enqueue("a").result_async(), str)
+    assert_type(await tasks.enqueue_batch([send.prepare("a")])[0].result_async(), int)
     tasks.enqueue_batch([send.prepare("a"), resize.prepare(1)])
     tasks.declare_schedule("daily", send.prepare("a"), every=86400)
 

@@ -1,7 +1,8 @@
 """Publishes jobs to Fanfold, and works on its queues. Times are seconds, or a timedelta."""
 
 from ._client import AsyncFanfold, BatchHandler, Fanfold, Handler
-from ._history import Attempt, History, JobError, JobInfo
+from ._endings import JobDead, NoResult, ValueNotStored
+from ._history import Attempt, History, JobError, JobInfo, JobResult
 from ._job import Job, Reject, RetryAfter, Snooze
 from ._message import Message
 from ._options import JobOptions, Middleware, PublishOptions, QueueOptions, ScheduleOptions, SubscribeOptions
@@ -10,6 +11,7 @@ from ._publisher import BatchError, Published
 from ._schedules import Schedule
 from ._session import Advice, Depth
 from ._tasks import Enqueued, InvalidArguments, NotATask, Task, TaskCall, Tasks, UnknownTask, current_job
+from ._waits import WaitTimeout
 from ._wire import FanfoldError
 
 __all__ = [
@@ -26,11 +28,14 @@ __all__ = [
     "History",
     "InvalidArguments",
     "Job",
+    "JobDead",
     "JobError",
     "JobInfo",
     "JobOptions",
+    "JobResult",
     "Message",
     "Middleware",
+    "NoResult",
     "NotATask",
     "PublishOptions",
     "Published",
@@ -45,6 +50,8 @@ __all__ = [
     "TaskCall",
     "Tasks",
     "UnknownTask",
+    "ValueNotStored",
+    "WaitTimeout",
     "current_job",
     "publish_tx",
     "publish_tx_async",

@@ -1,4 +1,4 @@
-"""Converts a task's arguments to JSON values and back, according to the function's annotations.
+"""Converts a task's arguments and return value to JSON values and back, according to the function's annotations.
 
 Annotations are compiled to codecs once, so that a job pays only for the conversion. Errors contain types and
 field names but no values, because they are stored in the job's history.
@@ -291,6 +291,23 @@ class _Compiler:
         return _object(noun, fields, required, others)
 
 
+def _resolve(function: Callable[..., object], annotations: Json) -> Json:
+    namespace = getattr(inspect.unwrap(function), "__globals__", {})
+    return typing.get_type_hints(types.SimpleNamespace(__annotations__=annotations), namespace)
+
+
+def return_codec(function: Callable[..., object]) -> Codec:
+    """A return type that is missing, unsupported or imported only for type checkers allows JSON's own types."""
+    try:
+        hint = _resolve(function, {"return": inspect.signature(function).return_annotation})["return"]
+        kind: object = typing.get_origin(hint)
+        if kind in (abc.Awaitable, abc.Coroutine):
+            hint = typing.get_args(hint)[-1]
+        return _Compiler().codec(hint)
+    except Exception:  # evaluating an annotation can raise anything
+        return _SIMPLE[Any]
+
+
 class Arguments:
     """The parameters of one function."""
 
@@ -299,8 +316,7 @@ class Arguments:
         parameters = inspect.signature(function).parameters.values()
         # The return type is left out, because it may be imported only for type checkers.
         annotated = {one.name: one.annotation for one in parameters if one.annotation is not one.empty}
-        namespace = getattr(inspect.unwrap(function), "__globals__", {})
-        hints = typing.get_type_hints(types.SimpleNamespace(__annotations__=annotated), namespace)
+        hints = _resolve(function, annotated)
         self._positional = [one.name for one in parameters if one.kind is one.POSITIONAL_OR_KEYWORD]
         self._codec = _Compiler().parameters("argument", parameters, hints)
 

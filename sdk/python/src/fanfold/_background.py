@@ -16,6 +16,8 @@ from ._log import Relay
 from ._threads import Loop, in_thread, start_thread
 from ._wire import FanfoldError, T
 
+# Python runs a signal's handler only when the main thread is awake, and another thread may get the signal.
+WAKE_EVERY = 0.2
 OVERTIME = 1.0  # how long a caller waits beyond its timeout for the library's thread to report the failure
 
 
@@ -96,6 +98,17 @@ async def call_async(work: Coroutine[Any, Any, T], timeout: float) -> T:
         return await waiting
     finally:
         waiting.cancel()
+
+
+def call_interruptibly(work: Coroutine[Any, Any, T]) -> T:
+    """Returns the result of work that has no time limit. An exception such as KeyboardInterrupt cancels the work."""
+    result = submit(work)
+    try:
+        while not result.done():
+            futures.wait([result], timeout=WAKE_EVERY)
+        return result.result()
+    finally:
+        result.cancel()
 
 
 def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

@@ -12,9 +12,9 @@ from concurrent import futures
 from typing import TYPE_CHECKING, Any
 
 from . import _background
-from ._background import submit
+from ._background import WAKE_EVERY, submit
 from ._declare import declare
-from ._history import JobInfo
+from ._history import JobInfo, job_info_of
 from ._job import Job
 from ._message import Message, check_encode, encode_message, message_of
 from ._middleware import is_async
@@ -33,9 +33,6 @@ if TYPE_CHECKING:
 Failed = Mapping[Job[Any], BaseException] | None
 Handler = Callable[[Job[Any]], object]
 BatchHandler = Callable[[list[Job[Any]]], Failed | Awaitable[Failed]]
-
-# Python runs a signal's handler only when the main thread is awake, and another thread may get the signal.
-WAKE_EVERY = 0.2
 
 
 def _release(loop: asyncio.AbstractEventLoop, transport: Transport) -> None:
@@ -96,6 +93,7 @@ class _Client:
         if loop not in self._sessions:
             session = self._sessions.setdefault(loop, Session(self._config))
             weakref.finalize(self, _release, loop, session.transport)
+            weakref.finalize(self, _release, loop, session.waits.transport)
         return self._sessions[loop]
 
     def _encode(self, messages: Iterable[Message], encode: Encode | None = None) -> list[Pending]:
@@ -155,8 +153,12 @@ class Fanfold(_Client):
         self._work(topic, handler, batch_size, options)
 
     def job(self, name: str, *, group: str | None = None) -> JobInfo:
-        """Looks a job up by its name, such as orders:0:17, and returns its state and its recent attempts."""
+        """Looks a job up by its name, such as orders:0:17, or its ref. Returns its state, attempts and result."""
         return self._call(self._session.job(name, group))
+
+    def wait(self, name: str, *, timeout: Duration | None = None, group: str | None = None) -> JobInfo:
+        """Like job, but waits until the job has an `ending`, even through an outage. It can raise WaitTimeout."""
+        return job_info_of(_background.call_interruptibly(self._session.waits.wait(name, group, timeout)))
 
     def cancel(self, name: str, *, group: str | None = None, running: bool = False) -> JobInfo:
         """Cancels a waiting job. With `running`, it also cancels a job that a worker has, and stops its handler."""
@@ -270,6 +272,10 @@ class AsyncFanfold(_Client):
     async def job(self, name: str, *, group: str | None = None) -> JobInfo:
         """See Fanfold.job."""
         return await self._call(self._session.job(name, group))
+
+    async def wait(self, name: str, *, timeout: Duration | None = None, group: str | None = None) -> JobInfo:
+        """See Fanfold.wait. Cancelling the call does not affect the job."""
+        return job_info_of(await _awaited(self._session.waits.wait(name, group, timeout)))
 
     async def cancel(self, name: str, *, group: str | None = None, running: bool = False) -> JobInfo:
         """See Fanfold.cancel."""

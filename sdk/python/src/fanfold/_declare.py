@@ -16,6 +16,7 @@ DURATIONS = (
     "max_backoff",
     "dedup_window",
     "replace_waiting",
+    "keep_results",
     "ttl",
 )
 # Fields of the HTTP API that QueueOptions does not list. They are sent as they are.
@@ -26,6 +27,8 @@ def body_of(settings: QueueOptions) -> Json:
     check_options(settings, QueueOptions, OTHER_FIELDS)
     if isinstance(settings.get("replace_waiting"), bool):
         raise TypeError("replace_waiting is a time limit in seconds, such as 600, or 0 to turn it off")
+    if isinstance(settings.get("keep_results"), bool):
+        raise TypeError("keep_results is a time in seconds, such as 86400, or 0 to turn it off")
     body = {name: duration(name, value) if name in DURATIONS else value for name, value in settings.items()}
     if "start" in body:
         body["from"] = body.pop("start")

@@ -86,6 +86,8 @@ class Call:
             result = self.fatal = TypeError(mistake)
         saw_stop = any(lease.stopped.noticed for lease in self.leases)
         for job, lease in self.jobs.items():
+            if lease.result:
+                lease.result = lease.result._replace(duration_ms=round((monotonic() - self.since) * 1000))
             own = result.get(job) if batches and isinstance(result, Mapping) else result
             error = _unwrapped(own) if isinstance(own, BaseException) else None
             if lease.may_ack_late and error is None and not saw_stop:
@@ -144,7 +146,7 @@ def _run_and_close(loop: asyncio.AbstractEventLoop) -> None:
     loop.close()
 
 
-async def _result_of(work: Awaitable[object]) -> object:
+async def result_of(work: Awaitable[object]) -> object:
     result = await work
     return await asyncio.wrap_future(result) if isinstance(result, Future) else result
 
@@ -162,7 +164,7 @@ async def _cancellable(call: Call, work: Awaitable[object]) -> object:
 async def _outcome_of(call: Call, work: Awaitable[object]) -> object:
     """Returns an exception instead of raising it, because asyncio would replace a cancellation, and end on an exit."""
     try:
-        return await _cancellable(call, _result_of(work))
+        return await _cancellable(call, result_of(work))
     except BaseException as error:
         return error
 
@@ -262,7 +264,7 @@ class Handlers:
             if call.begin(self._decode):
                 argument = self._argument_of(call)
                 with self._scope():
-                    work = run_async(self._middleware, argument, lambda: _result_of(self._handler(argument)))
+                    work = run_async(self._middleware, argument, lambda: result_of(self._handler(argument)))
                     result = await _cancellable(call, work)
                 call.end(result, self._batches)
         except BaseException as error:

@@ -1,7 +1,8 @@
 """The state of a job, and its recent attempts."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timezone
+from typing import Any
 
 from ._wire import Json
 
@@ -48,6 +49,21 @@ class History:
 
 
 @dataclass(frozen=True)
+class JobResult:
+    """The record of a job's success."""
+
+    finished_at: datetime
+    duration: float
+    """In seconds."""
+    worker: str
+    attempt: int
+    value: Any
+    """As JSON values. It is None if the job has no value."""
+    value_error: str | None
+    """Why the value was not stored."""
+
+
+@dataclass(frozen=True)
 class JobInfo:
     """The state of a job in one queue."""
 
@@ -62,6 +78,23 @@ class JobInfo:
     """Why the last attempt failed, or why the job is a dead letter."""
     history: History
     """It is empty for a finished job, and with a broker of Fanfold 0.5."""
+    ending: str | None = field(default=None, compare=False)
+    """One of "succeeded", "dead" and "no_result", or None if the job is not known to have ended."""
+    result: JobResult | None = field(default=None, compare=False)
+    """It is set if the ending is "succeeded"."""
+    notes: tuple[str, ...] = field(default=(), compare=False)
+    """The broker's remarks, such as why there is no result."""
+
+
+def _result_of(shown: Json) -> JobResult:
+    return JobResult(
+        finished_at=datetime.fromtimestamp(shown["finished_at"] / 1000, timezone.utc),
+        duration=shown.get("duration_ms", 0) / 1000,
+        worker=shown.get("worker", ""),
+        attempt=shown.get("attempt", 0),
+        value=shown.get("value"),
+        value_error=shown.get("value_error"),
+    )
 
 
 def _attempt_of(shown: Json) -> Attempt:
@@ -84,4 +117,19 @@ def job_info_of(shown: Json) -> JobInfo:
     recorded = shown.get("history") or {}
     history = History([_attempt_of(attempt) for attempt in recorded.get("attempts") or ()], recorded.get("omitted", 0))
     state = "unknown" if shown.get("may_be_dead") else shown["state"]
-    return JobInfo(shown["job"], state, shown["deliveries"], shown.get("last_failure"), history)
+    return JobInfo(
+        name=shown["job"],
+        state=state,
+        deliveries=shown["deliveries"],
+        last_failure=shown.get("last_failure"),
+        history=history,
+        ending=shown.get("ending"),
+        result=_result_of(shown["result"]) if shown.get("result") else None,
+        notes=tuple(shown.get("notes", ())),
+    )
+
+
+def task_of(shown: Json) -> str | None:
+    """Returns the task's name from such a response. The result has it too, because it can outlive the job's record."""
+    name: str | None = shown.get("task") or shown.get("result", {}).get("task")
+    return name

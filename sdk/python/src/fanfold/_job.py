@@ -1,11 +1,14 @@
 """What a handler gets, and what it can raise."""
 
 import json
+from functools import cache
 from typing import Any, Generic
 
 from ._headers import Headers, id_of
 from ._leases import Event, Lease, Stopped, Verdict
+from ._log import log
 from ._options import Decode
+from ._results import encode_result
 from ._traces import job_error_of
 from ._wire import Duration, FanfoldError, T, bytes_of, duration, leaves_of, not_negative, seconds, text_of
 
@@ -50,6 +53,11 @@ def _decode(value: bytes, decode: Decode) -> Any:
             raise FanfoldError("undecodable", f"the decode function failed: {text_of(error)}") from error
         problem = f"cannot decode the value as {KINDS[decode]}: {text_of(error)}"
         raise FanfoldError("undecodable", f"{problem}; set the decode option to read it in another way") from None
+
+
+@cache
+def _warn_once_of_no_results(topic: str) -> None:
+    log.warning("set_result has no effect, because the queue of %s keeps no results; set its keep_results", topic)
 
 
 class Job(Generic[T]):
@@ -109,6 +117,16 @@ class Job(Generic[T]):
     def stop_reason(self) -> FanfoldError | None:
         """Why `stopped` is set. The code is "lease_ended", "cancelled", "ran_too_long" or "shutdown"."""
         return self._lease.stop_reason if self.stopped else None
+
+    def set_result(self, value: object) -> None:
+        """Sets the value that is stored as JSON if this attempt succeeds. The queue needs `keep_results`.
+
+        If the value is too large or cannot be encoded, the job still succeeds, and its result has the reason.
+        """
+        if self._lease.result:
+            self._lease.result = encode_result(self.name, value)
+        else:
+            _warn_once_of_no_results(self.name.partition(":")[0])
 
     def __repr__(self) -> str:
         return f"<Job {self.name}, delivery {self.deliveries}>"

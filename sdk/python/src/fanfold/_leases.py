@@ -6,7 +6,7 @@ import math
 import random
 import threading
 from collections import defaultdict, deque
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import asdict
 from functools import partial
 from itertools import takewhile
@@ -17,8 +17,9 @@ from ._clock import monotonic
 from ._history import JobError
 from ._log import log
 from ._requests import OpenRequests, Request, race
+from ._results import MAX_REQUEST_BYTES, Result, with_results, without_value
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, FanfoldError, Json, chunks, duration, errors_of
+from ._wire import MAX_BATCH, FanfoldError, Json, duration, errors_of
 
 # For a job that is made for a test, or is only given back: see broker_too_old.
 USUAL_VISIBILITY_MS = 30_000
@@ -68,6 +69,14 @@ ACK = Verdict("ack")
 NOT_STARTED = Verdict("nack", not_started=True)
 
 
+class Success(NamedTuple):
+    """What a worker needs to repeat an ack."""
+
+    at: float
+    receipt: str
+    result: Result | None
+
+
 class Event(threading.Event):
     """An Event that is true only when it is set. A pickled copy is never set."""
 
@@ -96,8 +105,11 @@ class Stopped(Event):
 class Lease:
     """A worker's hold on a job, from the take until the broker confirms the answer."""
 
-    def __init__(self, taken: Json, sent_at: float, outcomes: bool, shutdown: Event) -> None:
+    def __init__(
+        self, taken: Json, sent_at: float, outcomes: bool, shutdown: Event, keep_results: bool = False
+    ) -> None:
         self.taken = taken
+        self.result = Result() if keep_results else None  # an ack carries it
         self.outcomes = outcomes  # the broker accepts errors and interruptions; Fanfold 0.5 refuses these fields
         self.shutdown = shutdown
         self.name: str = taken.get("job", "")  # see broker_too_old
@@ -144,12 +156,28 @@ class Lease:
             self.stopped.set()
 
 
+def _batches_of(leases: list[Lease]) -> Iterator[list[Lease]]:
+    """Splits leases so that their number and their results fit into a request."""
+    batch: list[Lease] = []
+    total = 0
+    for lease in leases:
+        size = len(lease.result.value) if lease.result else 0
+        if len(batch) == MAX_BATCH or total + size > MAX_REQUEST_BYTES:
+            yield batch
+            batch = []
+            total = 0
+        batch.append(lease)
+        total += size
+    if batch:
+        yield batch
+
+
 def _requests_of(leases: list[Lease], key: Callable[[Lease], Hashable]) -> list[list[Lease]]:
     """Splits leases into requests, each of which has only leases with the same key."""
     groups = defaultdict(list)
     for lease in leases:
         groups[key(lease)].append(lease)
-    return [request for group in groups.values() for request in chunks(group, MAX_BATCH)]
+    return [request for group in groups.values() for request in _batches_of(group)]
 
 
 class Leases:
@@ -163,15 +191,15 @@ class Leases:
         self._unsent: list[Lease] = []
         # Failures that wait for a possible shutdown, each with the end of its wait and its verdict for a shutdown.
         self._held_back: deque[tuple[float, Lease, Verdict]] = deque()
-        # The jobs that have succeeded without a confirmed ack, oldest first: the time, and the receipt.
-        self._successes: dict[str, tuple[float, str]] = {}
+        # The jobs that have succeeded without a confirmed ack, oldest first.
+        self._successes: dict[str, Success] = {}
         self._open_failures = asyncio.Semaphore(MAX_OPEN_FAILURES)
         self._queued_failures = 0
         self._requests = OpenRequests()
         self._closed = False
 
-    def add(self, taken: Json, sent_at: float, outcomes: bool) -> Lease:
-        lease = Lease(taken, sent_at, outcomes, self.shutdown)
+    def add(self, taken: Json, sent_at: float, outcomes: bool, keep_results: bool = False) -> Lease:
+        lease = Lease(taken, sent_at, outcomes, self.shutdown, keep_results)
         self.held.add(lease)
         return lease
 
@@ -184,7 +212,7 @@ class Leases:
         lease.verdict = verdict
         if verdict is ACK:
             self._successes.pop(lease.name, None)
-            self._successes[lease.name] = (monotonic(), lease.taken["receipt"])
+            self._successes[lease.name] = Success(monotonic(), lease.taken["receipt"], lease.result)
         self._enqueue(lease)
 
     def fail_unless_shutdown(self, lease: Lease, failure: Verdict) -> None:
@@ -214,29 +242,31 @@ class Leases:
         else:
             self._unsent.append(lease)
 
-    def pop_success(self, name: str) -> str | None:
-        """Returns the receipt of a job with this name that has succeeded without a confirmed ack, and forgets it."""
+    def pop_success(self, name: str) -> Success | None:
+        """Returns the success of a job with this name whose ack is not confirmed, and forgets it."""
         self._forget_old_successes()
-        return self._successes.pop(name)[1] if name in self._successes else None
+        return self._successes.pop(name, None)
 
-    def repeat_ack(self, redelivery: Lease, receipt: str) -> Lease:
+    def repeat_ack(self, redelivery: Lease, success: Success) -> Lease:
         """Sends the ack of an earlier delivery again. If the broker refuses it, the success stays forgotten."""
-        lease = self.add({**redelivery.taken, "receipt": receipt}, -math.inf, redelivery.outcomes)
+        lease = self.add({**redelivery.taken, "receipt": success.receipt}, -math.inf, redelivery.outcomes)
         lease.extend_at = math.inf
         lease.verdict = ACK
+        lease.result = success.result
         lease.repeats_ack = True
         self._enqueue(lease)
         return lease
 
     def _forget_old_successes(self) -> None:
         oldest = monotonic() - LATE_ACK_WITHIN
-        for name in list(takewhile(lambda name: self._successes[name][0] < oldest, self._successes)):
+        for name in list(takewhile(lambda name: self._successes[name].at < oldest, self._successes)):
             del self._successes[name]
 
     def acks_for_take(self) -> list[Lease]:
         """Returns the acks that a take can carry, and sends all other answers."""
         since = monotonic() - FRESH
-        acks = [lease for lease in self._unsent if lease.verdict is ACK and lease.confirmed_at > since][:MAX_BATCH]
+        fresh = [lease for lease in self._unsent if lease.verdict is ACK and lease.confirmed_at > since]
+        acks: list[Lease] = next(_batches_of(fresh), [])
         carried = set(acks)
         self._unsent = [lease for lease in self._unsent if lease not in carried]
         self.flush()
@@ -273,7 +303,12 @@ class Leases:
         while leases and (verdict := leases[0].verdict) and not self._closed:
             if failures >= DETAILS_WITHIN:
                 verdict = verdict._replace(error=None)
-            errors = self._errors(leases, verdict.action, await race(partial(start, verdict)))
+            response = await race(partial(start, verdict))
+            too_large = isinstance(response, FanfoldError) and response.code == "too_large"
+            if too_large and any(lease.result and lease.result.value for lease in leases):
+                await self._deliver_smaller(leases, str(response), repeated)
+                return
+            errors = self._errors(leases, verdict.action, response)
             for lease, error in zip(leases, errors, strict=True):
                 if not (error and error.temporary):
                     self.settled(lease, error, repeated or requests > 1)
@@ -282,13 +317,20 @@ class Leases:
                 await backoff(failures)
                 failures += 1
 
+    async def _deliver_smaller(self, leases: list[Lease], refusal: str, repeated: bool) -> None:
+        """Sends each ack alone, and then without its value, so that a proxy's size limit cannot repeat a job."""
+        for lease in leases:
+            if len(leases) == 1 and lease.result:
+                lease.result = without_value(lease.name, refusal, lease.result.duration_ms)
+            await self.deliver([lease], repeated)
+
     def settled(self, lease: Lease, error: FanfoldError | None, repeated: bool) -> None:
         if lease not in self.held:
             return
         self.held.remove(lease)
         if error and error.code not in FINAL_STOPS:
             self._forget_old_successes()
-        elif (success := self._successes.get(lease.name)) and success[1] == lease.taken["receipt"]:
+        elif (success := self._successes.get(lease.name)) and success.receipt == lease.taken["receipt"]:
             del self._successes[lease.name]
         # A job that has not started cannot run twice, and an abandon may already have returned it.
         if error and not lease.given_up and lease.verdict is not NOT_STARTED:
@@ -385,6 +427,8 @@ class Leases:
         body = {name: value for name, value in fields.items() if value is not None}
         body["receipts"] = [lease.taken["receipt"] for lease in leases]
         text = json.dumps(body, default=asdict)
+        if action == "ack":
+            text = with_results(text, [lease.result for lease in leases])
         return self._requests.add(self._transport.start("POST", self._path(f"/{action}"), text, late_after=late_after))
 
     def _errors(self, leases: list[Lease], action: str, answer: Json | FanfoldError) -> list[FanfoldError | None]:

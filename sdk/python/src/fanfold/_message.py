@@ -65,13 +65,13 @@ def _json_value_of(value: object) -> object:
     raise TypeError(f"it contains a value of type {type(value).__name__}")
 
 
-_data_encoder = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"), default=_json_value_of)
+data_encoder = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"), default=_json_value_of)
 request_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 def _json_of(data: object) -> str:
     try:
-        text = _data_encoder.encode(data)
+        text = data_encoder.encode(data)
     except (TypeError, ValueError) as error:
         kind = TypeError if isinstance(error, TypeError) else ValueError
         raise kind(f"cannot encode the data as JSON: {error}; convert it, or set the encode option") from error

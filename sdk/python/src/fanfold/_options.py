@@ -30,6 +30,8 @@ class QueueOptions(TypedDict, total=False):
     max_backoff: Duration
     replace_waiting: Duration
     """A new job replaces the waiting job with its key, until the key has waited this long."""
+    keep_results: Duration
+    """How long the queue keeps the result of each job that has succeeded."""
     dedup_window: Duration
     order_by_key: bool
     priorities: bool

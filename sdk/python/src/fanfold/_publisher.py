@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import OrderedDict
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import quote
 
 from ._background import spawn
@@ -28,6 +28,8 @@ class Published:
 
     None if that job may come from an earlier, uncertain attempt of this same call.
     """
+    ref: str = field(default="", compare=False, repr=False)
+    """The name with the job's identity, for `job` and `wait`. It never matches a job of a recreated topic."""
 
 
 class BatchError(FanfoldError):
@@ -234,7 +236,8 @@ class Outbox:
             self._finish(message, FanfoldError("uncertain", text))
         else:
             duplicate = result.get("duplicate", False)
-            self._finish(message, Published(result["job"], None if duplicate and message.doubt else duplicate))
+            ref = f"{result['job']}:{result['identity']}" if result.get("identity") else result["job"]
+            self._finish(message, Published(result["job"], None if duplicate and message.doubt else duplicate, ref))
 
     def _failed(self, message: Pending, error: FanfoldError) -> None:
         if error.code == "uncertain":

@@ -10,6 +10,7 @@ from ._log import log
 from ._publisher import BatchError, Outbox, Pending, Published
 from ._schedules import Schedule, schedule_of, schedule_path
 from ._transport import Config, Transport
+from ._waits import Waits, lookup_path
 from ._wire import FanfoldError, queue_path
 from ._worker import Worker, current_worker
 
@@ -52,6 +53,7 @@ class Session:
 
     def __init__(self, config: Config) -> None:
         self.transport = Transport(config)
+        self.waits = Waits(config)
         self._outboxes: dict[str, Outbox] = {}
         self._workers: dict[Worker, asyncio.Task[None]] = {}
 
@@ -69,7 +71,7 @@ class Session:
         return stored
 
     async def job(self, name: str, group: str | None) -> JobInfo:
-        return job_info_of(await self.transport.call("GET", _job_path(name, "", group)))
+        return job_info_of(await self.transport.call("GET", lookup_path(name, group)))
 
     async def change_job(self, name: str, action: str, group: str | None, **flags: bool) -> JobInfo:
         path = _job_path(name, action, group, **flags)
@@ -120,6 +122,7 @@ class Session:
         results = [result for outbox in self._outboxes.values() for result in outbox.pending.values()]
         await asyncio.gather(*results, return_exceptions=True)
         await self.transport.close()
+        await self.waits.transport.close()
 
     async def store(self, topic: str, messages: list[Pending]) -> list[Published | FanfoldError]:
         outbox = self._outboxes.get(topic) or Outbox(self.transport, topic)

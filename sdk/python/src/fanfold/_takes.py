@@ -14,6 +14,7 @@ from ._background import spawn, until
 from ._clock import monotonic
 from ._leases import FIRST_ANSWER, NOT_STARTED, Lease, Leases
 from ._requests import OpenRequests, Request, race
+from ._results import with_results
 from ._transport import Transport, backoff
 from ._wire import FanfoldError, Json, broker_too_old, errors_of
 
@@ -78,6 +79,7 @@ class Takes:
         path = f"{self._path('/take')}&max={most}&wait={wait}s"
         # The broker reads this form, without spaces, fastest.
         body = json.dumps({"ack": [lease.taken["receipt"] for lease in acks]}, separators=(",", ":")) if acks else ""
+        body = with_results(body, [lease.result for lease in acks])
         headers = {**self._headers, "Fanfold-Take-Id": take_id}
         sent_at = monotonic()
         late_after = self._transport.late_after("take", ALERT_MIN_LATE) if sent_at < self._alert_until else None
@@ -160,7 +162,9 @@ class Takes:
             self._transport.warn_seldom(f"take from {self._topic}: {error}; trying again")
 
     def _leases_of(self, response: Json, sent_at: float) -> list[Lease]:
-        return [self._leases.add(taken, sent_at, response.get("outcomes", False)) for taken in response["messages"]]
+        outcomes = response.get("outcomes", False)
+        keep_results = response.get("keep_results", False)
+        return [self._leases.add(taken, sent_at, outcomes, keep_results) for taken in response["messages"]]
 
     def _give_back(self, response: Json) -> None:
         for taken in response["messages"]:

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
 
 from . import _background
-from ._background import spawn, submit
-from ._client import WAKE_EVERY, Handler, _Client
+from ._background import WAKE_EVERY, spawn, submit
+from ._client import Handler, _Client
 from ._clock import monotonic
 from ._declare import body_of
 from ._log import log

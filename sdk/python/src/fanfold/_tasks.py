@@ -6,17 +6,21 @@ import asyncio
 import inspect
 import json
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cache, partial, update_wrapper
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
 from . import _background
-from ._arguments import Arguments, Mismatch
+from ._arguments import Arguments, Mismatch, return_codec
 from ._client import AsyncFanfold, Fanfold, Handler
+from ._endings import value_of
+from ._handlers import result_of
+from ._history import job_info_of, task_of
 from ._job import Job
 from ._message import Message
 from ._middleware import is_async
@@ -33,10 +37,12 @@ from ._options import (
 )
 from ._outbox import DEFAULT_TABLE, TOPIC, publish_tx, publish_tx_async
 from ._publisher import BatchError, Pending, Published
+from ._results import encode_result
 from ._schedules import Schedule, encode_schedule
 from ._signals import on_signals
 from ._task_queues import TaskQueues
-from ._wire import FanfoldError, Json
+from ._waits import split_ref
+from ._wire import Duration, FanfoldError, Json
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -47,6 +53,7 @@ R_co = TypeVar("R_co", covariant=True)
 
 TASK_HEADER = "fanfold.task"
 TASK_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}")
+RECORDED = "recorded"  # the identity of the jobs that testing.record_tasks collects
 
 running_job: ContextVar[Job[Any]] = ContextVar("fanfold_job")
 loading_application = ContextVar("fanfold_loading", default=False)  # the worker command is importing it
@@ -120,10 +127,58 @@ class Enqueued(Generic[R_co]):
     """The id that was given, or that the outbox has generated."""
     duplicate: bool | None
     """See Published.duplicate. It is None for the outbox."""
+    ref: str | None = None
+    """A string from which Task.from_ref rebuilds this handle in any process. It is None for the outbox."""
 
+    @overload
+    def result(self: Enqueued[Awaitable[R]], timeout: Duration | None = None) -> R: ...
+    @overload
+    def result(self, timeout: Duration | None = None) -> R_co: ...
+    def result(self, timeout: Duration | None = None) -> Any:
+        """Waits for the job to end, and returns the task's return value. The queue needs `keep_results`.
 
-def _stored(call: TaskCall[R], job: Published) -> Enqueued[R]:
-    return Enqueued(task=call.task, queue=call.queue, name=job.name, id=call.options.get("id"), duplicate=job.duplicate)
+        It raises JobDead, NoResult, ValueNotStored or WaitTimeout. With a timeout of 0 it only looks the job up.
+        """
+        return self._value_of(_background.call_interruptibly(self._wait(timeout)))
+
+    @overload
+    async def result_async(self: Enqueued[Awaitable[R]], timeout: Duration | None = None) -> R: ...
+    @overload
+    async def result_async(self, timeout: Duration | None = None) -> R_co: ...
+    async def result_async(self, timeout: Duration | None = None) -> Any:
+        """Like result, without blocking the event loop. Cancelling the call does not affect the job."""
+        return self._value_of(await asyncio.wrap_future(_background.submit(self._wait(timeout))))
+
+    def __getstate__(self) -> Json:
+        return asdict(self)
+
+    def _bind(self, tasks: Tasks) -> Enqueued[R_co]:
+        vars(self)["_tasks"] = tasks  # it is not a field, because asdict and pickle cannot copy a client
+        return self
+
+    def _owner(self) -> Tasks:
+        tasks: Tasks | None = vars(self).get("_tasks")
+        if tasks is None:
+            raise RuntimeError("a copied or unpickled handle has no client; rebuild it with task.from_ref(handle.ref)")
+        return tasks
+
+    def _wait(self, timeout: Duration | None) -> Coroutine[Any, Any, Json]:
+        if self.ref is None:
+            raise RuntimeError("a job in the outbox has no name to wait for; let the task save its result instead")
+        if split_ref(self.ref)[1] == RECORDED:
+            raise RuntimeError("a recorded task does not run, so it has no result; use fanfold.testing.Broker")
+        return self._owner()._client._session.waits.wait(self.ref, None, timeout)
+
+    def _value_of(self, shown: Json) -> object:
+        if task_of(shown) not in (None, self.task):
+            raise FanfoldError("not_found", f'job {self.name} is not a job of task "{self.task}"')
+        value = value_of(job_info_of(shown))
+        task = self._owner()._tasks.get(self.task)
+        try:
+            return task._returns().decode(value) if task else value
+        except Mismatch as error:
+            problem = f'its value does not have the return type of task "{self.task}": {error}'
+            raise FanfoldError("undecodable", f"job {self.name} has succeeded, but {problem}") from None
 
 
 def _in_outbox(call: TaskCall[R], job_id: str) -> Enqueued[R]:
@@ -151,6 +206,7 @@ class Task(Generic[P, R]):
         self._remote = remote
         self._options: JobOptions = {}
         self._arguments = cache(partial(_arguments_of, name, function))
+        self._returns = cache(partial(return_codec, function))
         with suppress(NameError):  # the module may define a type further down, so the first use tries again
             self._arguments()
 
@@ -200,6 +256,26 @@ class Task(Generic[P, R]):
         table = self._tasks._outbox_table
         job_id = await publish_tx_async(tx, call.queue, call.arguments, table=table, **call._publish_options())
         return _in_outbox(call, job_id)
+
+    def from_ref(self, ref: str) -> Enqueued[R]:
+        """Rebuilds a handle from its `ref`, without a request. The handle's `id` and `duplicate` are None."""
+        name, _ = split_ref(ref)
+        if not re.fullmatch(rf"{re.escape(self.queue)}:[0-9]+:[0-9]+", name):
+            raise FanfoldError("not_found", f'{ref[:300]!r} is not the ref of a job in queue "{self.queue}"')
+        handle: Enqueued[R] = Enqueued(task=self.name, queue=self.queue, name=name, id=None, duplicate=None, ref=ref)
+        return handle._bind(self._tasks)
+
+    def _keep_result(self, job: Job[bytes], returned: object) -> object:
+        """Makes the function's return value the job's result, before middleware can replace it."""
+        if inspect.isawaitable(returned):
+            return self._keep_awaited(job, returned)
+        value = returned.result() if isinstance(returned, Future) else returned
+        if value is not None and not isinstance(value, BaseException):
+            job._lease.result = encode_result(job.name, value, self._returns().encode)
+        return value
+
+    async def _keep_awaited(self, job: Job[bytes], work: Awaitable[object]) -> object:
+        return self._keep_result(job, await result_of(work))
 
 
 class Tasks:
@@ -297,12 +373,22 @@ class Tasks:
             _check_prepared(call)
         return self._client._encode(Message(call.arguments, **call._publish_options()) for call in calls)
 
+    def _stored(self, call: TaskCall[R], job: Published) -> Enqueued[R]:
+        job_id = call.options.get("id")
+        handle: Enqueued[R] = Enqueued(
+            task=call.task, queue=call.queue, name=job.name, id=job_id, duplicate=job.duplicate, ref=job.ref
+        )
+        return handle._bind(self)
+
+    def _record(self, call: TaskCall[R], recorded: list[TaskCall[Any]]) -> Enqueued[R]:
+        name = f"{call.queue}:0:{len(recorded)}"
+        recorded.append(call)
+        return self._stored(call, Published(name, False, f"{name}:{RECORDED}"))
+
     def _enqueue(self, calls: list[TaskCall[R]], batch: bool) -> list[Enqueued[R]]:
         messages = self._encode(calls)
         if self._recorded is not None:
-            first = len(self._recorded)
-            self._recorded.extend(calls)
-            return [_stored(call, Published(f"{call.queue}:0:{n}", False)) for n, call in enumerate(calls, first)]
+            return [self._record(call, self._recorded) for call in calls]
         self._queues.ensure(call.queue for call in calls)
         return _background.call(self._publish(calls, messages, batch), self._client._config.timeout)
 
@@ -316,14 +402,16 @@ class Tasks:
     async def _publish(self, calls: list[TaskCall[R]], messages: list[Pending], batch: bool) -> list[Enqueued[R]]:
         session = self._client._session
         if not batch:
-            return [_stored(calls[0], await session.publish(calls[0].queue, messages[0]))]
+            return [self._stored(calls[0], await session.publish(calls[0].queue, messages[0]))]
         by_queue: dict[str, list[Pending]] = {}
         for call, message in zip(calls, messages, strict=True):
             by_queue.setdefault(call.queue, []).append(message)
         responses = await asyncio.gather(*(session.store(queue, pending) for queue, pending in by_queue.items()))
         remaining = {queue: iter(response) for queue, response in zip(by_queue, responses, strict=True)}
         results = [next(remaining[call.queue]) for call in calls]
-        stored = [_stored(call, job) for call, job in zip(calls, results, strict=True) if isinstance(job, Published)]
+        stored = [
+            self._stored(call, job) for call, job in zip(calls, results, strict=True) if isinstance(job, Published)
+        ]
         if len(stored) < len(results):
             raise BatchError(results)
         return stored
@@ -365,7 +453,8 @@ class Tasks:
         except Mismatch as error:
             raise InvalidArguments(name, str(error)) from None
         running_job.set(job)  # each job has its own context, so there is nothing to reset
-        return task._function(**arguments)
+        returned = task._function(**arguments)
+        return task._keep_result(job, returned) if job._lease.result else returned
 
     async def _run_async(self, job: Job[bytes]) -> object:
         result = self._run(job)

@@ -50,12 +50,12 @@ def worker_id() -> str:
     return os.environ.get("FANFOLD_WORKER_ID") or f"{_RANDOM_ID}-{os.getpid()}"
 
 
-def _pause(failures: int) -> float:
+def pause_after(failures: int) -> float:
     return min(0.025 * (1 << min(failures, 10)), 1) * random.uniform(0.75, 1)
 
 
 async def backoff(failures: int) -> None:
-    await sleep(_pause(failures))
+    await sleep(pause_after(failures))
 
 
 @dataclass(frozen=True, repr=False)
@@ -248,10 +248,13 @@ class Transport:
             if not result.temporary or (result.code == "uncertain" and not repeatable):
                 raise result
             self.warn_seldom(f"{result}; trying again")
-            await sleep(min(_pause(failures), deadline - monotonic()))
+            await sleep(min(pause_after(failures), deadline - monotonic()))
             failures += 1
             if monotonic() >= deadline:
                 raise result
+
+    def leave_current_node(self) -> None:
+        self._leave(self._current)
 
     async def close(self) -> None:
         self.closed = True
@@ -275,6 +278,7 @@ class Transport:
                 headers={
                     "Content-Type": "application/json",
                     "User-Agent": "fanfold-python",
+                    "Fanfold-Results": "explicit",  # an ack without a result records none
                     "Fanfold-Worker-Id": quote(os.fsencode(worker_id())),
                 },
                 timeout=aiohttp.ClientTimeout(),

@@ -47,6 +47,7 @@ def broker_too_old() -> FanfoldError:
 _REFUSED_BEFORE_05 = re.compile(
     r'no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),'
 )
+_RESULTS_REFUSED = re.compile(r'no parameter "(wait|identity)"|unknown field "keep_results"')
 
 WAS_DELETED = (
     "the queue was deleted while its topic stayed, so its finished jobs would run again; "
@@ -57,6 +58,8 @@ WAS_DELETED = (
 def error_of(problem: Json) -> FanfoldError:
     if problem["code"] in ("invalid", "unavailable") and _REFUSED_BEFORE_05.search(problem["detail"]):
         return broker_too_old()
+    if problem["code"] == "invalid" and _RESULTS_REFUSED.search(problem["detail"]):
+        return FanfoldError("broker_too_old", "results and waiting for a job need Fanfold 0.7; upgrade the brokers")
     if problem.get("was_deleted"):
         return FanfoldError(problem["code"], WAS_DELETED)
     uncertain = problem["code"] == "unavailable" and not problem.get("not_stored")

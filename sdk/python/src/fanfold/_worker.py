@@ -14,7 +14,7 @@ from ._clock import monotonic, sleep
 from ._handlers import Call, Handlers
 from ._isolation import CONFIRM_WITHIN, Turn, is_isolating, participants
 from ._job import verdict_after_stop, verdict_of
-from ._leases import FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases
+from ._leases import FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases, Success
 from ._log import log
 from ._middleware import is_async
 from ._options import Decode, Flag, Middleware
@@ -351,15 +351,15 @@ class Worker:
             self._repeating[lease.name].append(lease)
             self._give_back([lease])
             return True
-        receipt = self._leases.pop_success(lease.name)
-        if receipt is None:
+        success = self._leases.pop_success(lease.name)
+        if success is None:
             return False
         log.warning("job %s may have succeeded in this worker already, so the earlier ack is sent again", lease.name)
         self._repeating[lease.name] = [lease]
-        spawn(self._repeat_ack(lease, receipt))
+        spawn(self._repeat_ack(lease, success))
         return True
 
-    async def _repeat_ack(self, redelivery: Lease, receipt: str) -> None:
+    async def _repeat_ack(self, redelivery: Lease, success: Success) -> None:
         """Acks with the earlier receipt, from which the broker can tell whether the redelivery is the same job.
 
         After a restore or a rewind, or in a recreated topic, a job that has not run can have the same name.
@@ -369,7 +369,7 @@ class Worker:
             await until(lambda: not self._takes.has_open_take(), OPEN_TAKE)
             self._give_back([redelivery])
             await until(lambda: self._leases.held.isdisjoint(self._repeating[redelivery.name]), FIRST_ANSWER)
-            ack = self._leases.repeat_ack(redelivery, receipt)
+            ack = self._leases.repeat_ack(redelivery, success)
             await until(lambda: ack not in self._leases.held, FIRST_ANSWER)
         finally:
             del self._repeating[redelivery.name]

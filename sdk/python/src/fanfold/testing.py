@@ -39,7 +39,7 @@ def make_job(data: T, *, deliveries: int | None = None, attempt: int | None = No
     `deliveries` and `attempt` default to each other, or to 1.
     """
     counts = {"deliveries": deliveries or attempt or 1, "attempt": attempt or deliveries or 1}
-    lease = Lease({"job": "test:0:0", "key": key, **counts}, 0, outcomes=False, shutdown=Event())
+    lease = Lease({"job": "test:0:0", "key": key, **counts}, 0, outcomes=False, shutdown=Event(), keep_results=True)
     return Job(lease, lambda _: data)
 
 

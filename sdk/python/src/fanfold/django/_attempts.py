@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import json
 import os
 import socket
 import traceback
 from collections.abc import Awaitable
 from dataclasses import replace
-from datetime import datetime
 from typing import Any
 
 from asgiref.sync import ThreadSensitiveContext, iscoroutinefunction, sync_to_async
@@ -25,43 +23,33 @@ from django.utils.json import normalize_json
 from .._handlers import is_unstarted
 from .._job import Job, choice_of
 from .._log import log
-from .._tasks import InvalidArguments, UnknownTask, running_job, task_name_of
-from ._backend import Backend, find_task, new_result
+from .._results import encode_result
+from .._tasks import UnknownTask, running_job, task_name_of
+from ._backend import Backend, find_task
+from ._results import enqueued_result
 
 
-def run_job(backend: Backend, queue: str, job: Job[bytes]) -> object:
+def run_job(backend: Backend, job: Job[bytes]) -> object:
     """The handler. For an async task it returns a coroutine, which the worker runs on its event loop."""
     running_job.set(job)
-    result = _running_result(backend, queue, job)
+    result = _running_result(backend, job)
     attempt = _Attempt(backend, job, result)
     if iscoroutinefunction(result.task.func):
         return attempt.run_async()
     return attempt.run()
 
 
-def _time_of(text: str | None) -> datetime | None:
-    return None if text is None else datetime.fromisoformat(text)
-
-
-def _running_result(backend: Backend, queue: str, job: Job[bytes]) -> TaskResult[..., Any]:
+def _running_result(backend: Backend, job: Job[bytes]) -> TaskResult[..., Any]:
     path = task_name_of(job)
     task = find_task(path)
     if task is None:
         raise UnknownTask(path)
-    try:
-        data = json.loads(job.value)
-    except (ValueError, RecursionError):
-        data = None
-    if not (isinstance(data, dict) and isinstance(data.get("args"), list) and isinstance(data.get("kwargs"), dict)):
-        raise InvalidArguments(path, 'the job\'s value is not a JSON object with "args" and "kwargs"')
-    run_after = _time_of(data.get("run_after"))
-    task = task.using(backend=backend.alias, queue_name=queue, priority=data.get("priority"), run_after=run_after)
+    enqueued = enqueued_result(task, backend.alias, job.name, job.value)
     now = timezone.now()
     return replace(
-        new_result(task, data["args"], data["kwargs"]),
-        id=job.id or job.name,
+        enqueued,
+        id=job.id or enqueued.id,
         status=TaskResultStatus.RUNNING,
-        enqueued_at=_time_of(data.get("enqueued_at")),
         started_at=now,
         last_attempted_at=now,
         # Django counts attempts by this list. A delivery does not name the earlier workers.
@@ -130,6 +118,8 @@ class _Attempt:
         lease = self._job._lease
         if lease.given_up and not lease.may_ack_late:  # the job was stopped, so this return is no acknowledgement
             raise lease.given_up
+        if lease.result and value is not None:
+            lease.result = encode_result(self._job.name, value, normalize_json)
         result = replace(self._result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
         try:
             object.__setattr__(result, "_return_value", normalize_json(value))

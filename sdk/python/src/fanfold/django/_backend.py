@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import inspect
+import re
+import secrets
 import time
 from collections.abc import Mapping
 from contextlib import nullcontext
@@ -13,21 +15,28 @@ from typing import Any, TypedDict
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
-from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks import Task, TaskResult
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.base import TASK_MIN_PRIORITY
-from django.tasks.exceptions import InvalidTask
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
 
 from .._client import Fanfold
+from .._history import job_info_of, task_of
 from .._options import PublishOptions, QueueOptions, check_options
 from .._outbox import TOPIC, publish_tx
 from .._task_queues import TaskQueues
 from .._tasks import TASK_HEADER, P, R
-from .._wire import Json
+from .._waits import lookup_path
+from .._wire import FanfoldError, Json, bytes_of
+from ._results import current_result, enqueued_result, new_result
 
-MAX_QUEUE_NAME = 40  # a result's id is the job's name, and Django promises ids of fewer than 64 characters
+# A result's id is the job's name and a random token, which tells it from a job of a recreated topic. The token is in
+# the job's value, because a worker needs the same id and does not get the identity that the broker gives a publisher.
+RESULT_ID = re.compile(r"(?P<name>(?P<queue>[\w.-]+):\d{1,5}:\d{1,15})(:[\w-]+)?", re.ASCII)
+TOKEN_BYTES = 6  # 8 characters
+MAX_QUEUE_NAME = 32  # Django promises ids of fewer than 64 characters
 
 
 class Options(TypedDict, total=False):
@@ -84,24 +93,6 @@ def _check_arguments(task: Task[..., Any], args: Any, kwargs: Json) -> None:
         raise TypeError(f'invalid arguments for task "{task.module_path}": {error}') from None
 
 
-def new_result(task: Task[P, R], args: Any, kwargs: Json) -> TaskResult[P, R]:
-    """Returns a result without an id or times. Django raises TypeError if the arguments are not JSON values."""
-    return TaskResult(
-        task=task,
-        id="",
-        status=TaskResultStatus.READY,
-        enqueued_at=None,
-        started_at=None,
-        finished_at=None,
-        last_attempted_at=None,
-        args=args,
-        kwargs=kwargs,
-        backend=task.backend,
-        errors=[],
-        worker_ids=[],
-    )
-
-
 class Backend(BaseTaskBackend):
     """Stores each task as a job in the Fanfold queue that its `queue_name` names."""
 
@@ -111,6 +102,7 @@ class Backend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: Json) -> None:
         super().__init__(alias, params)
+        self.supports_get_result = not self.options.get("OUTBOX_TABLE")
         try:
             self.client, self._task_queues = _connect(self.options)
             if self.queues and (unused := set(self.options.get("QUEUE_SETTINGS", ())) - set(self.queues)):
@@ -145,12 +137,42 @@ class Backend(BaseTaskBackend):
         task_enqueued.send_robust(type(self), task_result=result)
         return result
 
+    def get_result(self, result_id: str) -> TaskResult[..., Any]:
+        if not self.supports_get_result:
+            raise NotImplementedError(
+                "get_result needs a backend without OUTBOX_TABLE, because a job in the outbox has no name"
+            )
+        shown = self._look_up(str(result_id))
+        if not shown.get("record"):
+            raise TaskResultDoesNotExist(f"{result_id}: the job's record is deleted, or this user may not read it")
+        task = find_task(task_of(shown) or "")
+        if task is None:
+            raise TaskResultDoesNotExist(f"{result_id}: the job is not a task of an installed app")
+        enqueued = enqueued_result(task, self.alias, shown["job"], bytes_of(shown["record"]))
+        if enqueued.id != result_id:
+            raise TaskResultDoesNotExist(f"{result_id}: the job with this name has another id")
+        return current_result(enqueued, job_info_of(shown))
+
+    def _look_up(self, result_id: str) -> Json:
+        match = RESULT_ID.fullmatch(result_id)
+        if not match or len(match["queue"]) > MAX_QUEUE_NAME or (self.queues and match["queue"] not in self.queues):
+            raise TaskResultDoesNotExist(f"{result_id[:100]!r} is not the id of a task of this backend")
+        path = lookup_path(match["name"], None, wait=0)  # Fanfold 0.6, which reports no endings, refuses a wait
+        try:
+            return self.client._call(self.client._session.transport.call("GET", path))
+        except FanfoldError as error:
+            if error.code == "not_found":
+                raise TaskResultDoesNotExist(f"{result_id}: {error}") from error
+            raise
+
     def _store(self, queue: str, data: Json, options: PublishOptions) -> str:
-        """Returns the result's id: the job's name, or the id of its outbox row."""
+        """Returns the result's id. With the outbox, that is the id of the row."""
         table = self.options.get("OUTBOX_TABLE")
         if not table:
             self._task_queues.ensure([queue])
-            return self.client.publish(queue, data, **options).name
+            token = secrets.token_urlsafe(TOKEN_BYTES)
+            job = self.client.publish(queue, data | {"token": token}, **options)
+            return f"{job.name}:{token}"
         connection = connections[self.options.get("OUTBOX_DATABASE", DEFAULT_DB_ALIAS)]
         with nullcontext() if connection.in_atomic_block else transaction.atomic(using=connection.alias):
             return publish_tx(connection, queue, data, table=table, **options)

@@ -38,7 +38,7 @@ class Command(BaseCommand):
         connections.close_all()  # jobs run in other threads
 
         def work() -> None:
-            handlers = {queue: partial(run_job, backend, queue) for queue in queues}
+            handlers = {queue: partial(run_job, backend) for queue in queues}
             how: SubscribeOptions = {"concurrency": options.concurrency, "grace": options.grace, "decode": "bytes"}
             asyncio.run(backend._task_queues.work(handlers, how))
 

@@ -1,0 +1,152 @@
+"""Results and waits against fake nodes."""
+
+import asyncio
+import json
+import pickle
+import threading
+from dataclasses import asdict
+from datetime import date
+from unittest import mock
+
+from fakes import LIMIT, Broker, FakeNodes, job, problem, soon, taken
+
+from fanfold import AsyncFanfold, FanfoldError, JobDead, NoResult, Tasks, ValueNotStored, WaitTimeout
+from fanfold.testing import record_tasks
+
+OPEN = {"job": "q:0:0", "state": "locked", "deliveries": 1}
+
+
+def succeeded(**result):
+    return {**OPEN, "state": "finished", "ending": "succeeded", "result": {"finished_at": 1, **result}}
+
+
+def keeping(*messages):
+    return {**taken(*messages), "keep_results": True}
+
+
+def results_of(broker):
+    calls = [call for call in broker.calls if "results" in call]
+    return dict(
+        pair for call in calls for pair in zip(call.get("ack") or call["receipts"], call["results"], strict=True)
+    )
+
+
+def due() -> date:
+    return date(2027, 1, 31)
+
+
+class Storing(FakeNodes):
+    def test_bad_values_fail_no_job_and_large_ones_are_split(self):
+        cycle = []
+        cycle.append(cycle)
+        bad = [float("nan"), cycle, object(), "\ud800", json.loads("[" * 101 + "]" * 101), "é" * 131072]
+        good = ['\\"[' * 200, [[]] * 200, 0, *["é" * 131071] * 8]
+        values = bad + good
+
+        def handle(jobs):
+            for one in jobs:
+                one.set_result(values[int(one.name)])
+
+        broker = Broker(self, keeping(*(job(str(n)) for n in range(len(values)))))
+        broker.work(handle, "subscribe_batch")
+        soon(lambda: len(results_of(broker)) == len(values))
+        results = [results_of(broker)[str(n)] for n in range(len(values))]
+        self.assertEqual([set(one) for one in results[: len(bad)]], [{"duration_ms", "value_error"}] * len(bad))
+        self.assertEqual([one["value"] for one in results[len(bad) :]], good)
+        self.assertLess(max(int(call["headers"]["Content-Length"]) for call in broker.calls), 1 << 20)
+
+    def test_without_the_setting_nothing_is_sent_and_one_warning_is_logged(self):
+        broker = Broker(self, taken(job("plain:0:0")), taken(job("plain:0:1")))
+        with self.assertLogs("fanfold") as logs:
+            broker.work(lambda one: one.set_result(object()))
+            soon(lambda: len(set(broker.acked())) == 2)
+        self.assertEqual(sum("keeps no results" in line for line in logs.output), 1)
+        self.assertEqual(results_of(broker), {})
+        self.assertEqual({call["headers"]["Fanfold-Results"] for call in broker.calls}, {"explicit"})
+
+    def test_a_proxy_that_refuses_a_value_does_not_repeat_the_job(self):
+        broker = Broker(self, keeping(job("big")), respond=lambda call: "xxx" in str(call) and {"status": 413})
+        broker.work(lambda one: one.set_result("xxx"))
+        soon(lambda: "proxy" in results_of(broker).get("big", {}).get("value_error", ""))
+
+    def test_a_repeated_ack_has_the_result(self):
+        def refuse(call):
+            if "first" in call.get("ack", call.get("receipts", ())):
+                return problem(409, "lease_ended")
+
+        broker = Broker(self, keeping(job("first", job="a")), respond=refuse)
+        with self.assertLogs("fanfold") as logs:
+            broker.work(lambda one: one.set_result(7))
+            soon(lambda: any("is refused" in line for line in logs.output))
+        broker.calls.clear()
+        broker.takes.append(keeping(job("second", job="a")))
+        soon(lambda: broker.given_back() and broker.acked())
+        self.assertEqual(results_of(broker)["first"]["value"], 7)
+
+
+class Waiting(FakeNodes):
+    def handle(self, *nodes):
+        return Tasks(self.fake(*nodes)).task(queue="q")(due).from_ref("q:0:0:abc")
+
+    def test_each_ending_has_its_error(self):
+        for response, kind, text in [
+            ({**OPEN, "ending": "dead", "last_failure": "no paper"}, JobDead, "no paper"),
+            ({**OPEN, "ending": "no_result", "notes": ["expired"]}, NoResult, "expired"),
+            (succeeded(value_error="too large"), ValueNotStored, "too large"),
+            ({**OPEN, "state": "finished"}, WaitTimeout, "finished"),
+            (problem(503, "unavailable"), WaitTimeout, "unavailable"),
+            (succeeded(value=7), FanfoldError, "return type"),
+            (succeeded(task="other"), FanfoldError, "not a job of task"),
+            (problem(400, "invalid", detail='there is no parameter "wait" here'), FanfoldError, "Fanfold 0.7"),
+        ]:
+            with self.subTest(text), self.assertRaisesRegex(kind, text) as raised:
+                self.handle(lambda _, response=response: response).result(0)
+            self.assertEqual(str(pickle.loads(pickle.dumps(raised.exception))), str(raised.exception))
+
+    def test_a_wait_moves_on_until_the_job_has_ended(self):
+        last = mock.Mock(side_effect=[OPEN, *[succeeded(value="2027-01-31")] * 9])
+        handle = self.handle(lambda _: problem(503, "unavailable"), lambda _: problem(429, "throttled"), last)
+        self.assertEqual(handle.result(LIMIT), due())
+        self.assertIn("q:0:0?identity=abc&wait=", last.call_args[0][0]["path"])
+
+    def silent_node(self):
+        release = threading.Event()
+        self.addCleanup(release.set)
+        return mock.Mock(side_effect=lambda _: release.wait() and OPEN)
+
+    @mock.patch("fanfold._waits.LAST_LOOKUP", 0.1)
+    def test_a_silent_node_does_not_defeat_the_timeout(self):
+        self.assertRaisesRegex(WaitTimeout, "not responded", self.handle(self.silent_node()).result, 0)
+
+    @mock.patch.multiple("fanfold._waits", MAX_LONG_POLLS=2, MAX_REQUESTS=3, CALL_LATE=LIMIT)
+    def test_waits_are_bounded_and_end_with_a_cancel_or_a_close(self):
+        node = self.silent_node()
+        self.fake(node)
+
+        async def run():
+            client = AsyncFanfold(self.urls)
+            waits = asyncio.gather(*(client.wait("q:0:0") for _ in range(50)))
+            await asyncio.to_thread(soon, lambda: len(node.call_args_list) >= 3)
+            short = sorted("wait=0ms" in call[0][0]["path"] for call in node.call_args_list)
+            self.assertEqual(short, [False, False, True])
+            waits.cancel()
+            await asyncio.gather(waits, return_exceptions=True)
+            last = asyncio.create_task(client.wait("q:0:1"))
+            await asyncio.to_thread(soon, lambda: "q:0:1" in str(node.call_args_list))
+            await client.close()
+            with self.assertRaisesRegex(FanfoldError, "client is closed"):
+                await asyncio.wait_for(last, LIMIT)
+
+        asyncio.run(run())
+
+    def test_handles_that_cannot_wait_say_why(self):
+        tasks = Tasks(self.fake(lambda _: OPEN))
+        task = tasks.task(queue="q")(due)
+        with record_tasks(tasks):
+            recorded = task.enqueue()
+        self.assertRaisesRegex(RuntimeError, "recorded task", task.from_ref(recorded.ref).result)
+        with mock.patch("fanfold._tasks.publish_tx"):
+            self.assertRaisesRegex(RuntimeError, "outbox", task.enqueue_tx(None).result)
+        self.assertRaisesRegex(RuntimeError, "from_ref", pickle.loads(pickle.dumps(task.from_ref("q:0:0"))).result)
+        self.assertRaisesRegex(FanfoldError, "not the ref", task.from_ref, "secrets:0:0:abc")
+        self.assertIn("q:0:0", json.dumps(asdict(recorded)))

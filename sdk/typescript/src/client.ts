@@ -8,6 +8,7 @@ import { BatchError, Outbox, type Published } from "./publisher.js";
 import { encodeSchedule, scheduleOf, schedulePath, type Schedule, type ScheduleOptions, type ShownSchedule } from "./schedules.js";
 import { onShutdown } from "./signals.js";
 import { Transport, type Connection } from "./transport.js";
+import { Waits, lookupPath, type WaitOptions } from "./waits.js";
 import { jobPath, queuePath, withOptionNames } from "./wire.js";
 import { BadHandler, Worker, type BatchHandler, type BatchOptions, type Handler, type SubscribeOptions } from "./worker.js";
 
@@ -51,11 +52,12 @@ function checkHandler(handler: unknown): void {
 }
 
 /** The parts of each client that Tasks needs. The package does not export this. */
-export const internalsOf = new WeakMap<Fanfold, { transport: Transport; enqueues: Set<Promise<unknown>> }>();
+export const internalsOf = new WeakMap<Fanfold, { transport: Transport; waits: Waits; enqueues: Set<Promise<unknown>> }>();
 
 /** A client of a broker or a cluster. One is enough for a process. It connects when it is used. */
 export class Fanfold {
   readonly #transport: Transport;
+  readonly #waits: Waits;
   readonly #traceparent: Config["traceparent"];
   readonly #encode: Encode | undefined;
   readonly #outboxes = new Map<string, Outbox>();
@@ -66,9 +68,10 @@ export class Fanfold {
   constructor(config: Config = {}) {
     const { traceparent, encode, ...connection } = checkOptions(config);
     this.#transport = new Transport(connection);
+    this.#waits = new Waits(connection);
     this.#traceparent = traceparent;
     this.#encode = checkEncode(encode);
-    internalsOf.set(this, { transport: this.#transport, enqueues: this.#enqueues });
+    internalsOf.set(this, { transport: this.#transport, waits: this.#waits, enqueues: this.#enqueues });
   }
 
   /** Creates a queue, or changes the settings that the options name. It is safe at each start. */
@@ -138,11 +141,17 @@ export class Fanfold {
     }
   }
 
-  /** Looks a job up by its name, such as orders:0:17, and returns its state and its recent attempts. */
+  /** Looks a job up by its name, such as orders:0:17, or its ref. Returns its state, attempts and result. */
   async job(name: string, options: Pick<QueueOptions, "group"> = {}): Promise<JobInfo> {
     const { group, ...rest } = checkOptions(options);
     refuseUnknown(rest);
-    return jobInfoOf(await this.#transport.call<ShownJob>("GET", jobPath(name, "", group)));
+    return jobInfoOf(await this.#transport.call<ShownJob>("GET", lookupPath(name, group)));
+  }
+
+  /** Like job, but waits until the job has an `ending`, even through an outage. It can throw WaitTimeout. */
+  async wait(name: string, options: WaitOptions & Pick<QueueOptions, "group"> = {}): Promise<JobInfo> {
+    const { group, ...rest } = checkOptions(options);
+    return jobInfoOf(await this.#waits.wait(name, group, rest));
   }
 
   /** Cancels a waiting job. With `running`, it also cancels a job that a worker has, and aborts its signal. */
@@ -237,6 +246,7 @@ export class Fanfold {
     await Promise.allSettled(this.#enqueues);
     await Promise.all([...this.#outboxes.values()].map((outbox) => outbox.done));
     this.#transport.close();
+    this.#waits.close();
   }
 
   #changeJob(path: string): Promise<ShownJob> {

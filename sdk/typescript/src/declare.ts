@@ -19,6 +19,8 @@ export interface QueueOptions {
   dedupWindow?: number | undefined;
   /** A new job replaces the waiting job with its key, until the key has waited this long. */
   replaceWaiting?: number | undefined;
+  /** How long the queue keeps the result of each job that has succeeded. */
+  keepResults?: number | undefined;
   orderByKey?: boolean | undefined;
   priorities?: boolean | undefined;
   fair?: boolean | undefined;
@@ -49,7 +51,7 @@ export interface QueueOptions {
   configs?: Record<string, string> | undefined;
 }
 
-const DURATIONS = ["visibility", "maxRunningTime", "retryFor", "backoff", "maxBackoff", "dedupWindow", "replaceWaiting", "ttl"];
+const DURATIONS = ["visibility", "maxRunningTime", "retryFor", "backoff", "maxBackoff", "dedupWindow", "replaceWaiting", "keepResults", "ttl"];
 
 interface Made {
   notes?: string[];

@@ -45,6 +45,19 @@ export interface History {
   omitted: number;
 }
 
+/** The record of a job's success. */
+export interface JobResult {
+  finishedAt: Date;
+  /** In milliseconds. */
+  duration: number;
+  worker: string;
+  attempt: number;
+  /** Undefined if the job has no value. */
+  value: unknown;
+  /** Why the value was not stored. */
+  valueError: string | undefined;
+}
+
 /** The state of a job in one queue. */
 export interface JobInfo {
   name: string;
@@ -55,6 +68,19 @@ export interface JobInfo {
   lastFailure: string | undefined;
   /** It is empty for a finished job, and with a broker of Fanfold 0.5. */
   history: History;
+  /** It is missing if the job is not known to have ended. */
+  ending?: "succeeded" | "dead" | "no_result";
+  /** It is set if the ending is "succeeded". */
+  result?: JobResult;
+  /** The broker's remarks, such as why there is no result. */
+  notes?: string[];
+}
+
+interface ShownResult extends Partial<Pick<JobResult, "worker" | "attempt" | "value">> {
+  finished_at: number;
+  duration_ms?: number;
+  task?: string;
+  value_error?: string;
 }
 
 interface ShownAttempt extends Pick<Attempt, "outcome" | "counted"> {
@@ -67,8 +93,10 @@ interface ShownAttempt extends Pick<Attempt, "outcome" | "counted"> {
 }
 
 /** The response to GET /v1/jobs/NAME. */
-export interface ShownJob extends Pick<JobInfo, "state" | "deliveries"> {
+export interface ShownJob extends Pick<JobInfo, "state" | "deliveries" | "ending" | "notes"> {
   job: string;
+  task?: string;
+  result?: ShownResult;
   last_failure?: string;
   may_be_dead?: boolean;
   history?: { attempts: ShownAttempt[] | null; omitted?: number };
@@ -87,8 +115,16 @@ function attemptOf(shown: ShownAttempt): Attempt {
   };
 }
 
+function resultOf({ finished_at, duration_ms = 0, worker = "", attempt = 0, value, value_error }: ShownResult): JobResult {
+  return { finishedAt: new Date(finished_at), duration: duration_ms, worker, attempt, value, valueError: value_error };
+}
+
 export function jobInfoOf(shown: ShownJob): JobInfo {
   const history = { attempts: shown.history?.attempts?.map(attemptOf) ?? [], omitted: shown.history?.omitted ?? 0 };
   const state = shown.may_be_dead ? "unknown" : shown.state;
-  return { name: shown.job, state, deliveries: shown.deliveries, lastFailure: shown.last_failure, history };
+  const job: JobInfo = { name: shown.job, state, deliveries: shown.deliveries, lastFailure: shown.last_failure, history };
+  if (shown.ending) job.ending = shown.ending;
+  if (shown.result) job.result = resultOf(shown.result);
+  if (shown.notes) job.notes = shown.notes;
+  return job;
 }

@@ -1,7 +1,8 @@
 export { Fanfold, type Advice, type Config, type Depth } from "./client.js";
 export type { QueueOptions } from "./declare.js";
+export { JobDead, NoResult, ValueNotStored } from "./endings.js";
 export { FanfoldError } from "./errors.js";
-export type { Attempt, History, JobError, JobInfo, Outcome } from "./history.js";
+export type { Attempt, History, JobError, JobInfo, JobResult, Outcome } from "./history.js";
 export { Reject, RetryAfter, Snooze, type Decode, type Job } from "./job.js";
 export type { Encode, Message, PublishOptions } from "./message.js";
 export type { BatchMiddleware, Middleware } from "./middleware.js";
@@ -10,6 +11,8 @@ export type { OrmTransaction, Transaction } from "./transactions.js";
 export { BatchError, type Published } from "./publisher.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";
 export { InvalidArguments, type Parse } from "./task-arguments.js";
+export type { AsJson, Enqueued } from "./task-handles.js";
 export type { TaskQueueOptions } from "./task-queues.js";
 export { NotATask, Tasks, UnknownTask, type Task, type TaskCall, type TaskOptions, type TasksConfig, type WorkOptions } from "./tasks.js";
+export { WaitTimeout, type WaitOptions } from "./waits.js";
 export type { BatchHandler, BatchOptions, Handler, SubscribeOptions } from "./worker.js";

@@ -2,6 +2,7 @@ import { orElse, UNREADABLE } from "./causes.js";
 import { FanfoldError, checkInteger, textOf } from "./errors.js";
 import { headersOf, idOf } from "./headers.js";
 import type { JobError } from "./history.js";
+import type { PendingResult } from "./results.js";
 import { jobErrorOf } from "./traces.js";
 import { bytesOf, duration, type Taken } from "./wire.js";
 
@@ -70,9 +71,18 @@ export interface Job<T = unknown> {
    * A long job can save its progress and throw `new Snooze(0)`. A return still acknowledges the job.
    */
   readonly shutdown: AbortSignal;
+  /**
+   * Sets the value that is stored as JSON if this attempt succeeds. The queue needs `keepResults`.
+   * If the value is too large or cannot be encoded, the job still succeeds, and its result has the reason.
+   */
+  readonly setResult: (value: unknown) => void;
 }
 
-type Signals = Pick<Job, "signal" | "shutdown">;
+/** The parts of a lease that a job uses. */
+interface JobLease extends Pick<Job, "signal" | "shutdown"> {
+  result: PendingResult | undefined;
+  warnOfNoResults(): void;
+}
 
 export class Delivery<T> implements Job<T> {
   /** A promise of an async decode function, until the worker has awaited it. */
@@ -85,9 +95,9 @@ export class Delivery<T> implements Job<T> {
   readonly traceparent: string | undefined;
   readonly headers: Record<string, string>;
   readonly #taken: Taken;
-  readonly #lease: Signals;
+  readonly #lease: JobLease;
 
-  constructor(taken: Taken, lease: Signals, decode?: Decode<T>) {
+  constructor(taken: Taken, lease: JobLease, decode?: Decode<T>) {
     const received = new Map<string, string>();
     const binary: string[] = [];
     let contentType = "";
@@ -119,6 +129,15 @@ export class Delivery<T> implements Job<T> {
 
   get shutdown(): AbortSignal {
     return this.#lease.shutdown;
+  }
+
+  /** It is a getter, so that a handler can destructure its job. */
+  get setResult(): Job["setResult"] {
+    return (value) => (this.#lease.result ? this.#lease.result.setValue(value) : this.#lease.warnOfNoResults());
+  }
+
+  static keepsResult(job: Job): boolean {
+    return #lease in job && job.#lease.result !== undefined;
   }
 }
 

@@ -1,9 +1,10 @@
 import { FanfoldError } from "./errors.js";
 import { ACK, NOT_STARTED, type Verdict } from "./job.js";
 import { OpenRequests, between, race, type Request } from "./requests.js";
+import { MAX_REQUEST_BYTES, PendingResult, withResults } from "./results.js";
 import { backoff, within } from "./timers.js";
 import type { Transport } from "./transport.js";
-import { MAX_BATCH, chunks, duration, errorOf, type Result, type Taken } from "./wire.js";
+import { MAX_BATCH, duration, errorOf, type Result, type Taken } from "./wire.js";
 
 const TICK_MS = 50;
 const SHORTEST_VISIBILITY_MS = 1000;
@@ -36,6 +37,13 @@ const FINAL_STOPS = ["cancelled", "ran_too_long"];
 const REPORTS = { started: { started: true }, alone: { started: true, alone: true }, notAlone: { not_alone: true } };
 type Report = keyof typeof REPORTS;
 
+/** What a worker needs to repeat an ack. */
+export interface Success {
+  at: number;
+  receipt: string;
+  result: PendingResult | undefined;
+}
+
 /** A worker's hold on a job, from the take until the broker confirms the answer. */
 export class Lease {
   readonly controller = new AbortController();
@@ -47,6 +55,8 @@ export class Lease {
   /** Extensions since the last confirmed one. */
   attempts = 0;
   verdict: Verdict | undefined;
+  /** An ack carries it. It is undefined if the queue keeps no results. */
+  result: PendingResult | undefined;
   /** The text of the handler's error. It is logged once the verdict is final. */
   failure: string | undefined;
   /** Why a broker or a shutdown has ended the job. */
@@ -68,7 +78,7 @@ export class Lease {
   #shutdown: AbortController | undefined;
 
   /** @param outcomes Whether the broker accepts errors and interruptions. Fanfold 0.5 refuses these fields. */
-  constructor(readonly taken: Taken, sentAt: number, readonly outcomes: boolean) {
+  constructor(readonly taken: Taken, sentAt: number, readonly outcomes: boolean, readonly warnOfNoResults: () => void) {
     this.visibilityMs = taken.visibility_ms ?? SHORTEST_VISIBILITY_MS; // a job without one is only given back: see brokerTooOld
     this.intervalMs = Math.min(this.visibilityMs / 3, EXTEND_WITHIN_MS);
     this.confirmedAt = sentAt;
@@ -117,6 +127,23 @@ export class Lease {
   }
 }
 
+/** Splits leases so that their number and their results fit into a request. */
+function* batchesOf(leases: Lease[]): Generator<Lease[]> {
+  let batch: Lease[] = [];
+  let total = 0;
+  for (const lease of leases) {
+    const bytes = lease.result?.valueBytes ?? 0;
+    if (batch.length === MAX_BATCH || total + bytes > MAX_REQUEST_BYTES) {
+      yield batch;
+      batch = [];
+      total = 0;
+    }
+    batch.push(lease);
+    total += bytes;
+  }
+  if (batch.length > 0) yield batch;
+}
+
 /** Splits leases into requests, each of which has only leases with the same key. */
 function requestsOf(leases: Lease[], keyOf: (lease: Lease) => string): Lease[][] {
   const groups = new Map<string, Lease[]>();
@@ -126,7 +153,7 @@ function requestsOf(leases: Lease[], keyOf: (lease: Lease) => string): Lease[][]
     group.push(lease);
     groups.set(key, group);
   }
-  return [...groups.values()].flatMap((group) => [...chunks(group, MAX_BATCH)]);
+  return [...groups.values()].flatMap((group) => [...batchesOf(group)]);
 }
 
 /** Extends the jobs of one worker, and delivers their answers. */
@@ -138,7 +165,7 @@ export class Leases {
   /** Failures that wait for a possible shutdown, oldest first, each with the end of its wait. */
   readonly #heldBack = new Map<Lease, number>();
   /** The jobs that have succeeded without a confirmed ack, by name and oldest first. */
-  readonly #successes = new Map<string, { at: number; receipt: string }>();
+  readonly #successes = new Map<string, Success>();
   #shuttingDown = false;
   #openFailures = 0;
   /** So many answers wait that the worker must take no more jobs. */
@@ -146,11 +173,17 @@ export class Leases {
   #tickedAt = performance.now();
   #block: { at: number; visibilityMs: number } | undefined;
   #closed = false;
+  #warnedOfNoResults = false;
+  readonly #warnOfNoResults = () => {
+    if (!this.#warnedOfNoResults) this.transport.warn(`setResult has no effect, because the queue of ${this.topic} keeps no results; set its keepResults`);
+    this.#warnedOfNoResults = true;
+  };
 
-  constructor(private readonly transport: Transport, private readonly path: (action: string) => string) {}
+  constructor(private readonly transport: Transport, private readonly topic: string, private readonly path: (action: string) => string) {}
 
-  add(taken: Taken, sentAt: number, outcomes: boolean): Lease {
-    const lease = new Lease(taken, sentAt, outcomes);
+  add(taken: Taken, sentAt: number, outcomes: boolean, keepResults = false): Lease {
+    const lease = new Lease(taken, sentAt, outcomes, this.#warnOfNoResults);
+    if (keepResults) lease.result = new PendingResult(taken.job, this.transport);
     this.held.add(lease);
     return lease;
   }
@@ -175,7 +208,7 @@ export class Leases {
     lease.verdict = hasNewFields && !lease.outcomes ? { ...verdict, error: undefined, interrupted: undefined } : verdict;
     if (verdict === ACK) {
       this.#successes.delete(lease.taken.job);
-      this.#successes.set(lease.taken.job, { at: performance.now(), receipt: lease.taken.receipt });
+      this.#successes.set(lease.taken.job, { at: performance.now(), receipt: lease.taken.receipt, result: lease.result });
     }
     this.#enqueue(lease);
   }
@@ -212,19 +245,20 @@ export class Leases {
     else this.#unsent.push(lease);
   }
 
-  /** Returns the receipt of a job with this name that has succeeded without a confirmed ack, and forgets it. */
-  popSuccess(name: string): string | undefined {
+  /** Returns the success of a job with this name whose ack is not confirmed, and forgets it. */
+  popSuccess(name: string): Success | undefined {
     this.#forgetOldSuccesses();
     const success = this.#successes.get(name);
     this.#successes.delete(name);
-    return success?.receipt;
+    return success;
   }
 
   /** Sends the ack of an earlier delivery again. If the broker refuses it, the success stays forgotten. */
-  repeatAck(redelivery: Lease, receipt: string): Lease {
+  repeatAck(redelivery: Lease, { receipt, result }: Success): Lease {
     const lease = this.add({ ...redelivery.taken, receipt }, -Infinity, redelivery.outcomes);
     lease.extendAt = Infinity;
     lease.verdict = ACK;
+    lease.result = result;
     lease.repeatsAck = true;
     this.#enqueue(lease);
     return lease;
@@ -241,8 +275,10 @@ export class Leases {
   acksForTake(): Lease[] {
     const acks: Lease[] = [];
     const now = performance.now();
+    let bytes = 0;
     for (const lease of this.#unsent.splice(0)) {
-      const fits = lease.verdict === ACK && now - lease.confirmedAt < FRESH_MS && acks.length < MAX_BATCH;
+      bytes += lease.result?.valueBytes ?? 0;
+      const fits = lease.verdict === ACK && now - lease.confirmedAt < FRESH_MS && acks.length < MAX_BATCH && bytes <= MAX_REQUEST_BYTES;
       (fits ? acks : this.#unsent).push(lease);
     }
     this.flush();
@@ -278,6 +314,8 @@ export class Leases {
         requests++;
         return this.#start(action, sending, fields);
       });
+      const tooLarge = response instanceof FanfoldError && response.code === "too_large";
+      if (tooLarge && leases.some((lease) => lease.result?.valueBytes)) return this.#deliverSmaller(leases, response.message, repeated);
       const errors = this.#errorsOf(action, leases, response);
       for (const [i, lease] of leases.entries()) {
         if (!errors[i]?.temporary) this.settled(lease, errors[i], repeated || requests > 1);
@@ -285,6 +323,12 @@ export class Leases {
       leases = leases.filter((lease) => this.held.has(lease));
       if (leases.length > 0) await backoff(failures);
     }
+  }
+
+  /** Sends each ack alone, and then without its value, so that a proxy's size limit cannot repeat a job. */
+  async #deliverSmaller(leases: Lease[], refusal: string, repeated: boolean): Promise<void> {
+    if (leases.length === 1) leases[0]!.result?.dropValue(refusal);
+    for (const lease of leases) await this.deliver([lease], repeated);
   }
 
   settled(lease: Lease, error: FanfoldError | undefined, repeated: boolean): void {
@@ -390,7 +434,8 @@ export class Leases {
   }
 
   #start(action: string, leases: Lease[], fields: object, lateAfterMs?: number): Request<{ results: Result[] }> {
-    const body = JSON.stringify({ receipts: leases.map((lease) => lease.taken.receipt), ...fields });
+    const json = JSON.stringify({ receipts: leases.map((lease) => lease.taken.receipt), ...fields });
+    const body = action === "ack" ? withResults(json, leases) : json;
     return this.#requests.add(this.transport.start("POST", this.path(`/${action}`), { body, lateAfterMs }));
   }
 

@@ -5,6 +5,7 @@ import { FanfoldError } from "./errors.js";
 import { NOT_STARTED } from "./job.js";
 import { FIRST_ANSWER_MS, type Lease, type Leases } from "./leases.js";
 import { OpenRequests, between, race, type Request } from "./requests.js";
+import { withResults } from "./results.js";
 import { backoff, until, within } from "./timers.js";
 import type { Transport } from "./transport.js";
 import { brokerTooOld, errorOf, type Result, type Taken } from "./wire.js";
@@ -28,6 +29,7 @@ interface TakeResponse {
   acks?: Result[];
   /** The cluster records outcomes and can abandon takes. Fanfold 0.5 can do neither. */
   outcomes?: boolean;
+  keep_results?: boolean;
 }
 
 /** The name of this process in the list of workers and in the history of a job. */
@@ -72,7 +74,7 @@ export class Takes {
     const acks = this.leases.acksForTake();
     const waitMs = idle && acks.length === 0 ? POLL_MS : 0;
     const path = `${this.path("/take")}&max=${max}&wait=${waitMs}ms`;
-    const body = acks.length > 0 ? JSON.stringify({ ack: acks.map((lease) => lease.taken.receipt) }) : undefined;
+    const body = acks.length > 0 ? withResults(JSON.stringify({ ack: acks.map((lease) => lease.taken.receipt) }), acks) : undefined;
     const headers = { ...this.#headers, "fanfold-take-id": id };
     const sentAt = performance.now();
     const lateAfterMs = sentAt < this.#alertUntil ? this.transport.lateAfterMs("take", ALERT_MIN_LATE_MS) : undefined;
@@ -156,7 +158,7 @@ export class Takes {
   }
 
   #leasesOf(response: TakeResponse, sentAt: number): Lease[] {
-    return response.messages.map((taken) => this.leases.add(taken, sentAt, response.outcomes === true));
+    return response.messages.map((taken) => this.leases.add(taken, sentAt, response.outcomes === true, response.keep_results));
   }
 
   #giveBack(response: TakeResponse, sentAt: number): void {

@@ -3,17 +3,19 @@ import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { inspect } from "node:util";
 import { internalsOf, type Fanfold } from "./client.js";
-import { FanfoldError, checkOptions, refuseUnknown } from "./errors.js";
-import type { Job } from "./job.js";
+import { FanfoldError, checkOptions, isError, refuseUnknown } from "./errors.js";
+import { Delivery, type Job } from "./job.js";
 import { encodeMessage, type PublishOptions } from "./message.js";
 import { publishTx } from "./outbox.js";
-import { BatchError, type Published } from "./publisher.js";
+import { BatchError } from "./publisher.js";
 import type { Schedule, ScheduleOptions } from "./schedules.js";
 import { onShutdown } from "./signals.js";
 import { argumentsOf, encodeArguments, readValue, type Parse } from "./task-arguments.js";
+import { RECORDED, handleOf, type Enqueued } from "./task-handles.js";
 import { creationBody, ensureQueue, warnOfShortRetries, type TaskQueueOptions } from "./task-queues.js";
 import type { OrmTransaction, Transaction } from "./transactions.js";
 import type { Transport } from "./transport.js";
+import { splitRef, type Waits } from "./waits.js";
 import { queuePath } from "./wire.js";
 import type { SubscribeOptions } from "./worker.js";
 
@@ -40,29 +42,38 @@ export class NotATask extends FanfoldError {
 
 export type TaskOptions = Omit<PublishOptions, "encode">;
 
+declare const resultType: unique symbol;
+
 /** A task with validated arguments, as `prepare` returns it. */
-export interface TaskCall {
+export interface TaskCall<Result = unknown> {
   readonly task: string;
   readonly queue: string;
   /** The arguments. */
   readonly json: string;
   readonly options: TaskOptions;
+  /** It exists only for the compiler. */
+  readonly [resultType]?: { value: Result };
 }
 
+/** A handle of the matching type for each call. */
+type Handles<Calls> = { -readonly [Index in keyof Calls]: Calls[Index] extends TaskCall<infer Result> ? Enqueued<Result> : never };
+
 /** A kind of job, as `Tasks.define` returns it. Its members are properties, because TypeScript checks methods less strictly. */
-export interface Task<Args> {
+export interface Task<Args, Result = unknown> {
   readonly name: string;
   readonly queue: string;
-  /** Registers the handler. A return is an ack, and an exception is a nack. */
-  readonly handle: (handler: (args: Args, job: Job) => unknown) => Task<Args>;
+  /** Registers the handler. A return is an ack, and an exception is a nack. The return value is the job's result. */
+  readonly handle: (handler: (args: Args, job: Job) => Result | PromiseLike<Result>) => Task<Args, Result>;
   /** Returns a copy of the task whose jobs also get these options. */
-  readonly using: (options: TaskOptions) => Task<Args>;
+  readonly using: (options: TaskOptions) => Task<Args, Result>;
   /** Stores a job, as `publish` does. */
-  readonly enqueue: (args: Args) => Promise<Published>;
-  /** Writes a job into the outbox and returns its id, as `publishTx` does. It does not create the queue. */
+  readonly enqueue: (args: Args) => Promise<Enqueued<Result>>;
+  /** Rebuilds a handle from its `ref`, in any process and without a request. */
+  readonly fromRef: (ref: string) => Enqueued<Result>;
+  /** Writes a job into the outbox and returns its id, as `publishTx` does. It does not create the queue, and there is no handle to wait with. */
   readonly enqueueTx: (tx: Transaction | OrmTransaction, args: Args) => Promise<string>;
   /** Validates and encodes a call for `enqueueBatch` or `declareSchedule`. */
-  readonly prepare: (args: Args) => TaskCall;
+  readonly prepare: (args: Args) => TaskCall<Result>;
 }
 
 export interface TasksConfig {
@@ -108,6 +119,7 @@ function checkTaskOptions(options: TaskOptions): TaskOptions {
 export class Tasks {
   readonly #client: Fanfold;
   readonly #transport: Transport;
+  readonly #waits: Waits;
   readonly #enqueues: Set<Promise<unknown>>;
   readonly #outboxTable: string | undefined;
   readonly #creationBodies: Map<string, string>;
@@ -122,13 +134,14 @@ export class Tasks {
     const internals = internalsOf.get(client);
     if (!internals) throw new TypeError("the first argument must be a client, such as new Fanfold()");
     this.#transport = internals.transport;
+    this.#waits = internals.waits;
     this.#enqueues = internals.enqueues;
     this.#outboxTable = outboxTable;
     this.#creationBodies = new Map(Object.entries(queues).map(([queue, options]) => [queue, creationBody(options)]));
   }
 
   /** Defines a task, without a request. Waiting jobs refer to its name, so keep the name stable. */
-  define<Args extends object = Record<string, never>>(name: string, options: { queue: string; parse?: Parse<Args> | undefined }): Task<Args> {
+  define<Args extends object = Record<string, never>, Result = unknown>(name: string, options: { queue: string; parse?: Parse<Args> | undefined }): Task<Args, Result> {
     const { queue, parse, ...rest } = checkOptions(options);
     refuseUnknown(rest);
     queuePath(queue, undefined); // checks the name
@@ -142,11 +155,11 @@ export class Tasks {
   }
 
   /** Stores the jobs of any mix of tasks. Each can fail alone, and a BatchError then says which ones did. */
-  async enqueueBatch(calls: readonly TaskCall[]): Promise<Published[]> {
+  async enqueueBatch<const Calls extends readonly TaskCall[]>(calls: Calls): Promise<Handles<Calls>> {
     if (calls.some((call) => typeof call?.json !== "string")) throw new TypeError("enqueueBatch takes the results of task.prepare()");
     const results = await Promise.all(calls.map((call) => this.#enqueue(call).catch(keepFanfoldError)));
     if (results.some((result) => result instanceof FanfoldError)) throw new BatchError(results);
-    return results as Published[];
+    return results as Handles<Calls>;
   }
 
   /** Creates or updates a schedule that enqueues the call at each tick. The call's only options can be `key` and `headers`. */
@@ -192,17 +205,18 @@ export class Tasks {
     if (!name) throw new NotATask();
     const { handler, parse } = this.#definitions.get(name) ?? {};
     if (!handler) throw new UnknownTask(name);
-    return handler(argumentsOf(name, job.data, parse), job);
+    const returned = handler(argumentsOf(name, job.data, parse), job);
+    return Delivery.keepsResult(job) ? keepResult(job, returned) : returned;
   }
 
-  #taskOf<Args>(definition: Definition<Args>, options: TaskOptions): Task<Args> {
+  #taskOf<Args, Result>(definition: Definition<Args>, options: TaskOptions): Task<Args, Result> {
     const { name, queue, parse } = definition;
-    const prepare = (args: Args, extra?: unknown): TaskCall => {
+    const prepare = (args: Args, extra?: unknown): TaskCall<Result> => {
       // Array.map passes an index, which is harmless.
       if (typeof extra === "object") throw new TypeError("pass a job's options with using, as in task.using({ delay }).enqueue(args)");
       return { task: name, queue, json: encodeArguments(name, args, parse), options };
     };
-    const task: Task<Args> = {
+    const task: Task<Args, Result> = {
       name,
       queue,
       handle(handler) {
@@ -214,19 +228,29 @@ export class Tasks {
       using: (more) => this.#taskOf(definition, { ...options, ...checkTaskOptions(more) }),
       prepare,
       enqueue: async (args, extra?: unknown) => this.#enqueue(prepare(args, extra)),
+      fromRef: (ref) => this.#fromRef(name, queue, ref),
       enqueueTx: async (tx, args, extra?: unknown) => this.#enqueueTx(tx, prepare(args, extra)),
     };
     return task;
   }
 
-  async #enqueue(call: TaskCall): Promise<Published> {
+  #fromRef<Result>(task: string, queue: string, ref: string): Enqueued<Result> {
+    const { name } = splitRef(ref);
+    if (/^(.*):\d+:\d+$/.exec(name)?.[1] !== queue) throw new FanfoldError("not_found", `${inspect(ref.slice(0, 300))} is not the ref of a job in queue "${queue}"`);
+    return handleOf(this.#waits, task, { name, ref, duplicate: undefined });
+  }
+
+  async #enqueue<Result>(call: TaskCall<Result>): Promise<Enqueued<Result>> {
     const recorded = recordings.get(this);
-    if (recorded) return { name: `${call.queue}:0:${recorded.push(call) - 1}`, duplicate: false };
+    if (recorded) {
+      const name = `${call.queue}:0:${recorded.push(call) - 1}`;
+      return handleOf(this.#waits, call.task, { name, ref: `${name}:${RECORDED}`, duplicate: false });
+    }
     const options = publishOptionsOf(call);
     const published = this.#ensure(call.queue).then(() => this.#client.publish(call.queue, call.json, options));
     this.#enqueues.add(published);
     try {
-      return await published;
+      return handleOf(this.#waits, call.task, await published);
     } finally {
       this.#enqueues.delete(published);
     }
@@ -252,6 +276,13 @@ export class Tasks {
   #create(queue: string, signal: AbortSignal): Promise<void> {
     return ensureQueue(this.#transport, queue, this.#creationBodies.get(queue) ?? creationBody({}), signal);
   }
+}
+
+/** Makes a task's return value the job's result, before middleware can replace it. */
+async function keepResult(job: Job, returned: unknown): Promise<unknown> {
+  const value = await returned;
+  if (value !== undefined && !isError(value)) job.setResult(value);
+  return value;
 }
 
 function keepFanfoldError(error: unknown): FanfoldError {

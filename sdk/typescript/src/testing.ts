@@ -34,7 +34,7 @@ export interface Broker {
 export function makeJob<T>(data: T, fields: Partial<Omit<Job<T>, "data">> = {}): Job<T> {
   const { attempt = fields.deliveries ?? 1, deliveries = attempt } = fields;
   const signals = { signal: new AbortController().signal, shutdown: new AbortController().signal };
-  return { data, value: Buffer.alloc(0), name: "test:0:0", headers: {}, ...signals, ...fields, attempt, deliveries };
+  return { data, value: Buffer.alloc(0), name: "test:0:0", headers: {}, setResult: () => {}, ...signals, ...fields, attempt, deliveries };
 }
 
 /** Runs `action`, and returns the calls that were enqueued meanwhile. They are validated, but reach no broker or database. */

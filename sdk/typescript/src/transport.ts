@@ -43,7 +43,7 @@ export interface RequestOptions {
 /** How long a call waits beyond its timeout for a request that is already open. */
 export const LAST_RESPONSE_MS = 250;
 /** Calls such as declare vary too much in their work for the usual threshold. */
-const CALL_LATE_MS = 2000;
+export const CALL_LATE_MS = 2000;
 /** A large request gets more time, at this rate. */
 const UPLOAD_BYTES_PER_MS = 250;
 /** The limit of that time, so that a large request can still fail over within the default timeout. */
@@ -161,7 +161,12 @@ function asOutage(cause: FanfoldError): FanfoldError {
 
 /** Sends requests to one node, and moves to another one when a request fails or is late. */
 export class Transport {
-  readonly #headers = { "content-type": "application/json", "user-agent": "fanfold-typescript", "fanfold-worker-id": encodeURIComponent(workerId()) };
+  readonly #headers = {
+    "content-type": "application/json",
+    "user-agent": "fanfold-typescript",
+    "fanfold-worker-id": encodeURIComponent(workerId()),
+    "fanfold-results": "explicit", // an ack without a result records none
+  };
   readonly timeoutMs: number;
   readonly #nodes: Endpoint[];
   readonly #login: Login;
@@ -241,6 +246,10 @@ export class Transport {
       await backoff(failures, deadline - performance.now());
       if (performance.now() >= deadline || signal?.aborted) throw result;
     }
+  }
+
+  leaveCurrentNode(): void {
+    this.#leave(this.#current);
   }
 
   close(): void {

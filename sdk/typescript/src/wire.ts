@@ -49,12 +49,13 @@ export function brokerTooOld(): FanfoldError {
 
 /** The last alternative is for nodes of 0.5 whose cluster still has the feature level of an older release. */
 const REFUSED_BEFORE_05 = /no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),/;
+const RESULTS_REFUSED = /no parameter "(wait|identity)"|unknown field "keep_results"/;
 
 /** The fields of PUT /v1/queues/NAME. The options of `declare` are the same in camel case. */
 export const QUEUE_FIELDS = new Set(
   `visibility max_running_time max_deliveries backoff max_backoff dedup_window order_by_key priorities fair ttl ttl_headers on_expiry
   max_length overflow rate key_rate concurrency key_concurrency dead_letter_topic dead_letter_queue from if_deleted partitions replicas
-  retry_for replace_waiting configs push push_timeout push_grace push_secret new_push_secret take_over_push`.split(/\s+/),
+  retry_for replace_waiting keep_results configs push push_timeout push_grace push_secret new_push_secret take_over_push`.split(/\s+/),
 );
 
 /** Replaces the HTTP fields in a text of the broker with the library's options. */
@@ -71,6 +72,9 @@ export const WAS_DELETED =
 
 export function errorOf(problem: Problem): FanfoldError {
   if (["invalid", "unavailable"].includes(problem.code) && REFUSED_BEFORE_05.test(problem.detail)) return brokerTooOld();
+  if (problem.code === "invalid" && RESULTS_REFUSED.test(problem.detail)) {
+    return new FanfoldError("broker_too_old", "results and waiting for a job need Fanfold 0.7; upgrade the brokers");
+  }
   const uncertain = problem.code === "unavailable" && !problem.not_stored;
   return new FanfoldError(uncertain ? "uncertain" : problem.code, problem.was_deleted ? WAS_DELETED : withOptionNames(problem.detail));
 }

@@ -5,7 +5,7 @@ import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf, traceO
 import { orElse, UNREADABLE } from "./causes.js";
 import { CONFIRM_WITHIN_MS, Turn, isIsolating, participants, type Participant } from "./isolation.js";
 import { ACK, Delivery, NOT_STARTED, Snooze, choosesVerdict, revive, verdictAfterStop, verdictOf, type Decode, type Job } from "./job.js";
-import { FIRST_ANSWER_MS, LATE_ACK_WITHIN_MS, Leases, type Lease } from "./leases.js";
+import { FIRST_ANSWER_MS, LATE_ACK_WITHIN_MS, Leases, type Lease, type Success } from "./leases.js";
 import type { BatchMiddleware, Middleware } from "./middleware.js";
 import { OPEN_TAKE_MS, Takes } from "./takes.js";
 import { backoff, until } from "./timers.js";
@@ -104,7 +104,7 @@ export class Worker<T> implements Participant {
     this.#batchSize = checkInteger("batchSize", batchSize, 1, MAX_BATCH);
     this.#graceMs = checkInteger("grace", grace, 0, MAX_TIMER_MS);
     this.#decode = decode;
-    this.#leases = new Leases(transport, path);
+    this.#leases = new Leases(transport, topic, path);
     this.#takes = new Takes(transport, topic, path, this.#leases, (leases) => this.#start(leases));
   }
 
@@ -324,10 +324,10 @@ export class Worker<T> implements Participant {
       this.#giveBack([lease]);
       return true;
     }
-    const receipt = this.#leases.popSuccess(lease.taken.job);
-    if (receipt === undefined) return false;
+    const success = this.#leases.popSuccess(lease.taken.job);
+    if (success === undefined) return false;
     this.transport.warn(`job ${lease.taken.job} may have succeeded in this worker already, so the earlier ack is sent again`);
-    void this.#repeatAck(lease, receipt);
+    void this.#repeatAck(lease, success);
     return true;
   }
 
@@ -336,13 +336,13 @@ export class Worker<T> implements Participant {
    * After a restore or a rewind, or in a recreated topic, a job that has not run can have the same name.
    * The broker refuses a late ack while anyone holds the job, so no take of this worker may be open meanwhile.
    */
-  async #repeatAck(redelivery: Lease, receipt: string): Promise<void> {
+  async #repeatAck(redelivery: Lease, success: Success): Promise<void> {
     const redeliveries = [redelivery];
     this.#repeating.set(redelivery.taken.job, redeliveries);
     await until(() => !this.#takes.hasOpenTake(), OPEN_TAKE_MS);
     this.#giveBack([redelivery]);
     await until(() => !redeliveries.some((lease) => this.#leases.held.has(lease)), FIRST_ANSWER_MS);
-    const ack = this.#leases.repeatAck(redelivery, receipt);
+    const ack = this.#leases.repeatAck(redelivery, success);
     await until(() => !this.#leases.held.has(ack), FIRST_ANSWER_MS);
     this.#repeating.delete(redelivery.taken.job);
     this.#onFree();
@@ -475,6 +475,7 @@ export class Worker<T> implements Participant {
   async #handle(jobs: Map<Job<T>, Lease>): Promise<void> {
     let failed: Failed<T>;
     let mistake: BadHandler | undefined;
+    const startedAt = performance.now();
     try {
       failed = await this.handler([...jobs.keys()]);
       if (failed && !(failed instanceof Map && [...failed.keys()].every((job) => jobs.has(job)))) {
@@ -487,6 +488,7 @@ export class Worker<T> implements Participant {
     // After a stop of one job, the handler may have returned or thrown before it reached the others.
     const sawStop = [...jobs.values()].some((lease) => lease.stopSeen);
     for (const [job, lease] of jobs) {
+      if (lease.result) lease.result.durationMs = Math.round(performance.now() - startedAt);
       const error = failed && failed.has(job) ? revive(failed.get(job)) : undefined;
       const hasFailed = failed instanceof Map && failed.has(job);
       if (lease.mayAckLate && !hasFailed && !sawStop) this.#leases.answer(lease, ACK);

@@ -22,3 +22,15 @@ export async function mistakes(tasks: Tasks, tx: Transaction): Promise<void> {
   // @ts-expect-error: a task without a type has no arguments
   tasks.define("bare", { queue: "q" }).prepare({ id: 7 });
 }
+
+export async function results(tasks: Tasks): Promise<[string, number, string[]]> {
+  const send = tasks.define<Email, { at: Date }>("send", { queue: "q" }).handle(async () => ({ at: new Date() }));
+  const count = tasks.define<Email, number>("count", { queue: "q" });
+  // @ts-expect-error: a wrong return type
+  count.handle(() => "7");
+  // @ts-expect-error: a Date arrives as a string
+  (await send.fromRef("q:0:0").result()).at.getTime();
+  const [sent, counted] = await tasks.enqueueBatch([send.prepare({ to: "ada" }), count.prepare({ to: "ada" })]);
+  const many = await tasks.enqueueBatch([{ to: "ada" }].map(send.prepare));
+  return [(await sent.result()).at, await counted.result(), await Promise.all(many.map(async (one) => (await one.result()).at))];
+}

@@ -36,6 +36,8 @@ type Plan struct {
 	TaskName string `json:"task_name,omitempty"`
 	// Steps are the calls that Manage makes.
 	Steps []Step `json:"steps,omitempty"`
+	// Jobs are the names of the jobs for Wait.
+	Jobs []string `json:"jobs,omitempty"`
 }
 
 // Verb is the kind of a Plan.
@@ -71,6 +73,9 @@ const (
 	ScheduleTask Verb = "schedule-task"
 	// Manage makes the calls in Steps, in order. The first error ends the driver.
 	Manage Verb = "manage"
+	// Wait prints "waiting", and waits for each of Jobs in turn. It prints "ended succeeded VALUE", or "ended" and
+	// one of dead, no_result and value_not_stored. For a dead letter it also prints "reason TEXT".
+	Wait Verb = "wait"
 )
 
 // Step is one call of Manage.
@@ -129,6 +134,9 @@ type Task struct {
 
 	Failures    int `json:"failures,omitempty"`
 	SleepMillis int `json:"sleep_ms,omitempty"`
+
+	// Result makes the job's result a string with this many times "x". With 0 the result has no value.
+	Result int `json:"result,omitempty"`
 
 	// Middleware changes what the inner middleware of Plan.Middleware does. With "forgive" it succeeds although the
 	// handler has failed. With "reject" it prints its enter line, and then rejects the job with the reason

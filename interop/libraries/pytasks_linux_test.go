@@ -41,6 +41,11 @@ func TestPythonTasks(t *testing.T) {
 	runPythonTests(t, python, "test_tasks", "DATABASE_URL="+pgtest.Start(t).URL("postgres"))
 }
 
+func TestPythonResults(t *testing.T) {
+	t.Parallel()
+	runPythonTests(t, python, "test_results", "DATABASE_URL="+pgtest.Start(t).URL("postgres"))
+}
+
 func TestWorkerProcesses(t *testing.T) {
 	t.Parallel()
 	runPythonTests(t, python, "test_processes")

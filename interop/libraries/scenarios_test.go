@@ -59,6 +59,7 @@ var scenarios = []struct {
 	{name: "deleted-queue", libraries: all, run: deletedQueue},
 	{name: "sigterm", libraries: allHandlers, run: terminatedWorker},
 	{name: "answers", libraries: allHandlers, run: answers},
+	{name: "results", libraries: slices.Concat(allHandlers, allTasks), run: results},
 	{name: "error-details", libraries: allHandlers, run: errorDetails},
 	{name: "last-attempts", libraries: all, run: lastAttempts},
 	{name: "snooze", libraries: all, run: snoozedJob},

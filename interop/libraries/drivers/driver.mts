@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { BatchError, Fanfold, FanfoldError, type Job, type Middleware, publishTx, Reject, RetryAfter, Snooze, type TaskOptions, Tasks } from "fanfold";
 import pg from "pg";
 
-type Task = { name: string; do?: string; gate: string; failures?: number; sleep_ms?: number; middleware?: string };
+type Task = { name: string; do?: string; gate: string; failures?: number; sleep_ms?: number; middleware?: string; result?: number };
 type Step = { call: string; name: string; cron?: string; task?: Task; running?: boolean };
 type Planned = { task?: Task; text?: string; bytes?: string; key?: string; id?: string; delay?: number; priority?: number };
 
@@ -20,7 +20,7 @@ const client = new Fanfold({ urls, user, password, passwordFile, token, tls: { c
 
 function parse(json: Record<string, unknown>): object {
   assert.equal(typeof json.name, "string");
-  for (const name of Object.keys(json)) assert.match(name, /^(name|do|gate|failures|sleep_ms)$/);
+  for (const name of Object.keys(json)) assert.match(name, /^(name|do|gate|failures|sleep_ms|result)$/);
   return json;
 }
 
@@ -64,6 +64,7 @@ async function handle(job: Job<Task>) {
   const task = job.data;
   console.log(`start ${task.name} ${job.deliveries} ${job.name} ${job.traceparent ?? ""}`);
   console.log(`attempt ${task.name} ${job.attempt}`);
+  if (task.result && !named) job.setResult("x".repeat(task.result));
   if (job.attempt <= (task.failures ?? 0)) throw new Error("out of paper");
   if (task.sleep_ms) await sleep(task.sleep_ms);
   if (task.do === "fail" || (task.do === "fail-once" && job.deliveries === 1)) throw new Error("out of paper");
@@ -90,6 +91,8 @@ async function handle(job: Job<Task>) {
     if (job.signal.aborted) console.log(`stopped ${task.name} ${job.signal.reason.code}`);
     job.signal.throwIfAborted();
   }
+  if (!named) return "ignored";
+  return task.result && "x".repeat(task.result);
 }
 
 async function handleBatch(jobs: Job<Task>[]) {
@@ -126,6 +129,20 @@ function inspect(job: Job) {
 async function forward(job: Job) {
   await client.publish(plan.target, "forwarded", { key: job.key, headers: job.headers });
   console.log(`forwarded ${job.key}`);
+}
+
+async function reportEnding(name: string) {
+  const { ending, result, lastFailure } = await client.wait(name);
+  console.log(`ended ${result?.valueError ? "value_not_stored" : ending} ${result?.value ?? ""}\nreason ${lastFailure}`);
+}
+
+async function reportResult(name: string) {
+  try {
+    console.log(`ended succeeded ${(await named!.fromRef(name).result()) ?? ""}`);
+  } catch (error) {
+    if (!(error instanceof FanfoldError)) throw error;
+    console.log(`ended ${error.code}\nreason ${error.message}`);
+  }
 }
 
 const calls: Record<string, (step: Step) => Promise<unknown>> = {
@@ -189,6 +206,10 @@ const verbs: Record<string, () => Promise<void>> = {
   },
   async manage() {
     for (const step of plan.steps as Step[]) await calls[step.call](step);
+  },
+  async wait() {
+    console.log("waiting");
+    for (const name of plan.jobs) await (named ? reportResult(name) : reportEnding(name));
   },
   inspect: () => client.subscribe(queue, inspect),
   forward: () => client.subscribe(queue, forward),

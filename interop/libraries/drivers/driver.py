@@ -23,14 +23,19 @@ from typing import Any
 from fanfold import (
     AsyncFanfold,
     BatchError,
+    Enqueued,
     Fanfold,
     FanfoldError,
     Job,
+    JobDead,
+    JobInfo,
     Message,
+    NoResult,
     Reject,
     RetryAfter,
     Snooze,
     Tasks,
+    ValueNotStored,
     current_job,
     publish_tx,
     publish_tx_async,
@@ -76,6 +81,8 @@ def begin(job: Job) -> float:
     """Takes the first steps of a task, and returns for how many seconds to sleep."""
     say("start", job.data["name"], job.deliveries, job.name, job.traceparent or "")
     say("attempt", job.data["name"], job.attempt)
+    if "result" in job.data:
+        job.set_result("x" * job.data["result"])
     if job.attempt <= job.data.get("failures", 0):
         raise OSError("out of paper")
     return job.data.get("sleep_ms", 0) / 1000
@@ -234,6 +241,22 @@ def manage(client: Fanfold, step: dict[str, Any]) -> None:
             client.retry(name)
 
 
+def report_ending(job: JobInfo) -> None:
+    if job.result and job.result.value_error:
+        say("ended value_not_stored")
+    else:
+        say("ended", job.ending, (job.result and job.result.value) or "")
+    say("reason", job.last_failure)
+
+
+def report_result(enqueued: Enqueued) -> None:
+    try:
+        say("ended succeeded", enqueued.result() or "")
+    except (JobDead, NoResult, ValueNotStored) as error:
+        say("ended", error.code)
+        say("reason", error)
+
+
 def publish_batch(client: Fanfold) -> None:
     try:
         client.publish_batch(QUEUE, [Message(data_of(m), **options_of(m)) for m in PLAN["messages"]])
@@ -322,6 +345,10 @@ def run() -> None:
                 stream(lambda data, **options: client.publish(QUEUE, data, **options))
             case "work":
                 client.subscribe(QUEUE, handle, **work_options(plain_layer))
+            case "wait":
+                say("waiting")
+                for name in PLAN["jobs"]:
+                    report_ending(client.wait(name))
             case "inspect":
                 client.subscribe(QUEUE, inspect)
             case "forward":
@@ -333,10 +360,13 @@ def run() -> None:
                 client.subscribe_batch(QUEUE, handle_batch, batch_size=10)
 
 
-def handle_task(name: str, do: str = "", gate: str = "", failures: int = 0, sleep_ms: int = 0) -> None:
+def handle_task(
+    name: str, do: str = "", gate: str = "", failures: int = 0, sleep_ms: int = 0, result: int = 0
+) -> str | None:
     job = current_job()
     job.data = {"name": name, "do": do, "gate": gate, "failures": failures, "sleep_ms": sleep_ms}
     handle(job)
+    return "x" * result or None
 
 
 def run_tasks() -> None:
@@ -355,6 +385,10 @@ def run_tasks() -> None:
                         for configured, arguments in calls:
                             configured.enqueue_tx(db, **arguments)
                         end()
+            case "wait":
+                say("waiting")
+                for name in PLAN["jobs"]:
+                    report_result(task.from_ref(name))
             case "enqueue-batch":
                 tasks.enqueue_batch(configured.prepare(**arguments) for configured, arguments in calls)
             case "schedule-task":
@@ -365,14 +399,19 @@ def run_tasks() -> None:
                 tasks.work(concurrency=PLAN["concurrency"], grace=GRACE)
 
 
-async def work_async() -> None:
+async def run_async() -> None:
     async with AsyncFanfold(PLAN["urls"], **connection()) as client:
+        if PLAN["verb"] == "wait":
+            say("waiting")
+            for name in PLAN["jobs"]:
+                report_ending(await client.wait(name))
+            return
         await client.subscribe(QUEUE, handle_async, **work_options(async_layer))
 
 
 try:
     if sys.argv[1] == "--async":
-        asyncio.run(work_async())
+        asyncio.run(run_async())
     elif "task_name" in PLAN:
         run_tasks()
     else:

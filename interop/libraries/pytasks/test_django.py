@@ -107,7 +107,8 @@ def undecorated():
 PRELUDE = """
 import asyncio, datetime, unittest
 from django.tasks import default_task_backend, task_backends
-from django.tasks.exceptions import InvalidTask
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+import fanfold
 from django.utils import timezone
 from shop.tasks import *
 raises = unittest.TestCase().assertRaisesRegex
@@ -180,7 +181,7 @@ class Running(Project):
         self.events("signal", 2)
         killed.kill()
         worker = self.worker()
-        self.client.cancel(self.events("signal", 3)[0]["id"], running=True)
+        self.client.cancel(self.events("signal", 3)[0]["id"].rpartition(":")[0], running=True)
         self.assertEqual(self.events("signal", 4)[3]["state"], ["FAILED", 1, None, "CancelledError"])
         self.stop(worker)
 
@@ -190,7 +191,49 @@ class Running(Project):
         worker = self.worker("--processes 2 --concurrency 4")
         self.await_log("sending Welcome to ada@example.com")
         self.assertEqual(self.client.depth("emails").delayed, 1)
+        self.shell(
+            "import time; from shop.exports import count_orders, progress",
+            "result = count_orders.enqueue('2027-01')",
+            "while progress(result.id) != '42 orders': time.sleep(0.05)",
+        )
         self.stop(worker)
+
+
+class Results(Project):
+    def test_get_result_and_refresh(self):
+        self.client.declare("default", keep_results=3600, max_deliveries=2, backoff=0.01, priorities=True)
+        self.worker("--concurrency 2")
+        self.shell("""
+client = default_task_backend.client
+def name_of(result):
+    return result.id.rpartition(":")[0]
+def ended(result):
+    client.wait(name_of(result))
+    result.refresh()
+    return result
+
+good = ended(flaky_async.enqueue(1))
+assert (good.status, good.return_value, good.attempts) == ("SUCCESSFUL", [1, 2], 2), good
+assert good.started_at <= good.finished_at and asyncio.run(flaky_async.aget_result(good.id)) == good
+for result, errors in [(flaky.enqueue(2), [ValueError] * 2), (reject.enqueue(), [Reject])]:
+    assert ended(result).status == "FAILED" and result.finished_at, result
+    assert [error.exception_class for error in result.errors] == errors, result
+unstored = ended(echo.enqueue("a"))
+assert unstored.status == "SUCCESSFUL"
+raises(fanfold.ValueNotStored, "Unsupported type", lambda: unstored.return_value)
+
+later = wait.using(run_after=timezone.now() + datetime.timedelta(hours=1)).enqueue()
+assert wait.get_result(later.id) == later
+running = wait.enqueue()
+while running.status == "READY":
+    running.refresh()
+assert (running.status, running.attempts) == ("RUNNING", 1), running
+client.cancel(name_of(later))
+for result in (later, flaky.using(queue_name="slow").enqueue(0)):
+    raises(TaskResultDoesNotExist, "without a result", ended, result)
+for wrong in ("", 7, "other:0:0", "default:0:99:a", "default:99:0:a", name_of(good), name_of(good) + ":a"):
+    raises(TaskResultDoesNotExist, ".", default_task_backend.get_result, wrong)
+""")
 
 
 class Refusing(Project):
@@ -266,7 +309,7 @@ class Database(Project):
             "default_task_backend.client.close()",
             "with transaction.atomic(): echo.enqueue('rolled back'); transaction.set_rollback(True)",
             "with transaction.atomic(): echo.enqueue('committed')",
-            "asyncio.run(echo.aenqueue('autocommit'))",
+            "raises(NotImplementedError, 'OUTBOX_TABLE', asyncio.run(echo.aenqueue('autocommit')).refresh)",
         )
         self.assertEqual(self.sql(f"SELECT count(*) FROM {table}"), [(2,)])
         ids = [event["id"] for event in self.events("signal", 3)]

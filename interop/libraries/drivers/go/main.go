@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -61,6 +62,8 @@ func run() error {
 	switch d.Verb {
 	case libraries.Manage:
 		return d.manage(ctx)
+	case libraries.Wait:
+		return d.waitForJobs(ctx)
 	case libraries.Inspect:
 		return d.client.Subscribe(ctx, d.Queue, inspect, options)
 	case libraries.Forward:
@@ -205,6 +208,9 @@ func handle(ctx context.Context, task libraries.Task, m *client.Message) error {
 	propagation.TraceContext{}.Inject(ctx, trace)
 	fmt.Println("start", task.Name, m.Deliveries(), m.Name(), trace["traceparent"])
 	fmt.Println("attempt", task.Name, m.Attempt())
+	if task.Result > 0 {
+		m.SetResult(strings.Repeat("x", task.Result))
+	}
 	if m.Attempt() <= task.Failures {
 		return errOutOfPaper
 	}

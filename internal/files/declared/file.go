@@ -99,8 +99,8 @@ type Settings struct {
 	MaxLength      *string `json:"max_length,omitempty"`
 	Overflow       *string `json:"overflow,omitempty"`
 	ReplaceWaiting *string `json:"replace_waiting,omitempty"`
-	KeepResults    *string `json:"keep_results,omitempty"`
 	DedupWindow    *string `json:"dedup_window,omitempty"`
+	KeepResults    *string `json:"keep_results,omitempty"`
 	Rate           *string `json:"rate,omitempty"`
 	KeyRate        *string `json:"key_rate,omitempty"`
 	Concurrency    *int    `json:"concurrency,omitempty"`

@@ -54,6 +54,11 @@ func withPush(t *testing.T, nodes int, settings string, test func(*pushRig)) {
 		r := &pushRig{Rig: c, api: c.NewHTTPClient(0), asked: 1, url: fmt.Sprintf("http://user:hidden@%s/jobs?token=hidden", c.EndpointHost().IP())}
 		defer r.api.Close()
 		r.secret = r.put(fmt.Sprintf(`"push":%q%s`, r.url, settings)).PushSecret
+		if nodes > 1 {
+			// Until partition 0 has a leader, another node pushes. A test that stops the pusher would miss that node's requests.
+			r.Mend()
+			r.Pass(3 * time.Second)
+		}
 		test(r)
 	})
 }

@@ -51,8 +51,8 @@ type PromotedQueue struct {
 	Paused bool   `json:"paused,omitempty"`
 }
 
-// Promotable returns the chosen mirrors that are not yet promoted, plus the mirrored dead-letter topics that only they
-// use. Their queues could not write dead letters without those topics. Skipped topics are reported through note.
+// Promotable returns the chosen mirrors that are not yet promoted, plus the mirrored dead-letter and results topics that
+// only they use, because their queues have to write to those. Skipped topics are reported through note.
 func Promotable(ctx context.Context, target *admin.Client, choice Choice, note func(string, ...any)) ([]mirrorwire.Mirror, error) {
 	all, _, err := admin.ListMirrors(ctx, target, "")
 	if err != nil {
@@ -76,6 +76,9 @@ func Promotable(ctx context.Context, target *admin.Client, choice Choice, note f
 			}
 		}
 		for _, q := range m.Progress.Queues {
+			if results := resultsTopicOf(m.Topic, q); results != "" {
+				senders[results] = append(senders[results], m.Topic)
+			}
 			if dead := q.Configs[setting.DeadLetters]; dead != "" && q.Configs[setting.DeadLettersTo] != setting.ToQueue {
 				senders[dead] = append(senders[dead], m.Topic)
 			}

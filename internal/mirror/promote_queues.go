@@ -117,6 +117,11 @@ func (p *promotion) addQueue(q movedQueue, jobs int64) {
 	if synced != nil && synced.hasOnlyStarts() && setting.Of(setting.DedupWindow).On(configs) {
 		result.Notes = append(result.Notes, "its deduplication does not know the ids of the jobs that were finished at the source")
 	}
+	if results := resultsTopicOf(q.Topic, q.source); results != "" && !slices.Contains(p.names, results) {
+		if _, copied := p.others[results]; !copied {
+			result.Notes = append(result.Notes, "the results of its finished jobs stay at the source, because "+results+" is not mirrored")
+		}
+	}
 	dead := configs[setting.DeadLetters]
 	switch isMirror, copied := p.others[dead]; {
 	case dead == "", configs[setting.DeadLettersTo] == setting.ToRouter, slices.Contains(p.names, dead):

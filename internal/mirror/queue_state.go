@@ -212,7 +212,7 @@ func (s *stateRound) hasUnsettled() bool {
 // overwrite a newer state from another mirror.
 func (s *stateRound) run(ctx context.Context) {
 	topics := slices.DeleteFunc(slices.Collect(maps.Keys(s.mirrors)), func(name string) bool {
-		return len(s.readers.queues[name])+len(s.senders[name]) == 0
+		return len(s.readers.queues[name])+len(s.senders[name]) == 0 && !hasResults(s.mirrors[name])
 	})
 	s.copiedEnds = s.target.offsets(ctx, highWatermark, topics)
 	s.readTarget(ctx)

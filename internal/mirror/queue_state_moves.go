@@ -15,6 +15,9 @@ import (
 // endsOfMoves returns the source's ends in the mirrored topics to which a queue's jobs can move.
 func (s *stateRound) endsOfMoves(q *queueCopy) (map[topicPartition]int64, error) {
 	topics := slices.Clone(s.syncer.queues[q.Queue].deadLetters)
+	if results := setting.ResultsTopic(q.Topic, q.Group); hasResults(s.mirrors[results]) {
+		topics = append(topics, results) // a finished job must not arrive before its result
+	}
 	for _, sender := range s.senders[q.Topic] {
 		topics = append(topics, sender.Topic, q.Topic) // a redriven job may have failed again
 		for _, p := range sender.partitions {

@@ -98,6 +98,9 @@ func (m *Mirror) report(ctx context.Context) {
 		if slices.ContainsFunc(r.Progress.Queues, replacesJobs) && refusesReplacement() {
 			r.Progress.Problems = append(r.Progress.Problems, "its queue replaces waiting jobs, so it cannot be promoted until this cluster's upgrade is finalized")
 		}
+		if !state.Promoted() {
+			r.Progress.Problems = append(r.Progress.Problems, f.unmirroredResults(name, r.Progress.Queues)...)
+		}
 		lag += r.Progress.Lag
 		for _, text := range last.changeMessages(state, r.Progress) {
 			news[text] = append(news[text], name)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -51,7 +52,7 @@ func (s *story) takeLease(b *batch) error {
 		for _, outcome := range allOutcomes {
 			var receipts []string
 			for i := range jobs {
-				if outcomes[i] == outcome {
+				if reflect.DeepEqual(outcomes[i], outcome) {
 					receipts = append(receipts, jobs[i].Receipt)
 				}
 			}

@@ -17,9 +17,9 @@ type Published struct {
 	// DuplicateUnknown says that the message is stored and has an ID, but that the broker could not tell whether it is
 	// a duplicate. Apache Kafka and Fanfold 0.5 never can. Name is then that of the message's own record.
 	DuplicateUnknown bool
-	// Handle is Name with a suffix that identifies the job, even if a recreated topic reuses the name. Pass it to
+	// Ref is Name with a suffix that identifies the job, even if a recreated topic reuses the name. Pass it to
 	// [Jobs.Wait] or [Jobs.Get].
-	Handle string
+	Ref string
 	// Err is what [Client.Publish] would return. The other fields are only set if it is nil.
 	Err error
 }
@@ -39,7 +39,7 @@ func (c *Client) PublishJobs(ctx context.Context, messages ...Message) []Publish
 		}
 		m := &messages[i]
 		results[i].Name = places[i].position().In(m.Topic).String()
-		results[i].Handle = handleOf(results[i].Name, queuewire.Identity{PublishedMillis: places[i].timestamp}.Token(false))
+		results[i].Ref = refOf(results[i].Name, queuewire.Identity{PublishedMillis: places[i].timestamp}.Token(false))
 		if m.ID != "" || queuewire.HasID(m.Headers) {
 			withID[m.Topic] = append(withID[m.Topic], i)
 		}
@@ -56,7 +56,7 @@ func (c *Client) PublishJobs(ctx context.Context, messages ...Message) []Publish
 				results[i].DuplicateUnknown = true
 			} else if *first != records[n] {
 				results[i] = Published{Name: first.In(topic).String(), Duplicate: true}
-				results[i].Handle = handleOf(results[i].Name, queuewire.IdentityOf(0, false, []byte(idOf(messages[i].outgoingHeaders()))).Token(true))
+				results[i].Ref = refOf(results[i].Name, queuewire.IdentityOf(0, false, []byte(idOf(messages[i].outgoingHeaders()))).Token(true))
 			}
 		}
 	}

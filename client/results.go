@@ -169,5 +169,5 @@ func resultOf(w *queuewire.Result) *Result {
 	}
 }
 
-// handleOf returns Published.Handle.
-func handleOf(name, token string) string { return name + ":" + token }
+// refOf returns Published.Ref.
+func refOf(name, token string) string { return name + ":" + token }

@@ -40,7 +40,7 @@ func TestResultsAndEndings(t *testing.T) {
 	})
 	resultOf := func(job client.Published) (value string, _ error) {
 		must(t, job.Err)
-		result, err := c.Jobs("").Wait(t.Context(), job.Handle)
+		result, err := c.Jobs("").Wait(t.Context(), job.Ref)
 		if err == nil {
 			err = result.Decode(&value)
 		}
@@ -71,7 +71,7 @@ func TestResultsAndEndings(t *testing.T) {
 	if _, err := resultOf(cancelled); !errors.Is(err, client.ErrNoResult) {
 		t.Errorf("a cancelled job: %v", err)
 	}
-	cancelled.Handle += "0"
+	cancelled.Ref += "0"
 	if _, err := resultOf(cancelled); !errors.Is(err, client.ErrNoJob) {
 		t.Errorf("another job's handle: %v", err)
 	}
@@ -91,7 +91,7 @@ func TestWaitsSurviveBrokerFailures(t *testing.T) {
 			job := c.PublishJobs(ctx, client.Message{Topic: "jobs", Key: []byte(value), Value: []byte(value)})[0]
 			must(t, job.Err)
 			waits.Go(func() {
-				if r, err := c.Jobs("").Wait(ctx, job.Handle); err != nil || string(r.Value) != value || r.Duration < 100*time.Millisecond {
+				if r, err := c.Jobs("").Wait(ctx, job.Ref); err != nil || string(r.Value) != value || r.Duration < 100*time.Millisecond {
 					t.Errorf("job %s has the result %+v: %v", value, r, err)
 				}
 			})

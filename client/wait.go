@@ -34,7 +34,7 @@ const (
 
 var waitBackoff = wait.Backoff{First: 10 * time.Millisecond, Max: time.Second}
 
-// Wait waits until a job has ended, and returns its result, [ErrJobDead] or [ErrNoResult]. job is a [Published.Handle]
+// Wait waits until a job has ended, and returns its result, [ErrJobDead] or [ErrNoResult]. job is a [Published.Ref]
 // or a job's name. The error is [ErrNoJob] if there is no such job.
 //
 // Wait continues through retries of the job and outages of the brokers until ctx ends, so give ctx a deadline.

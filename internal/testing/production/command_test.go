@@ -130,6 +130,7 @@ var commandRows = []row{
 	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
 	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
 	{"queue retry-now (unreleased)", toRetryNow, retryingJob, steps{command("queue retry-now @ --reason timeout --yes", "retried: 1 job"), ready("@", 1)}},
+	{"job wait (unreleased)", toLookUp, succeededJob, steps{command("job wait @:0:0", "^the-result")}},
 	{"job show (dead) (newer)", toLookUp, deadJob, steps{command("job show @:0:0", `state +dead`, "bad-address", "!note")}},
 	{"job show (history) (since 0.6)", toPeek, deadJob, steps{command("job show @:0:0 --full", `rejected +yes +bad-address`)}},
 	{"job show, job find (newer)", toPeek, all(deadJob, addJob), steps{

@@ -122,6 +122,7 @@ var consoleRows = []row{
 		page("/job?name=@:0:0"), press(`/job/change\?action=edit`), submit("value=corrected"), ready("@", 1), dead(0),
 		page("/job?name=@:0:1"), press(`/job/change\?action=reschedule`), submit("at=+1h"), page("/jobs?topic=@&state=delayed", "corrected"),
 	}},
+	{"/jobs/completed", toLookUp, succeededJob, steps{page("/jobs/completed?topic=@", "the-result"), page("/job?name=@:0:0", "the-result")}},
 	{"/jobs/errors, /jobs/retry-now", toRetryNow, retryingJob, steps{
 		page("/jobs/errors?topic=@&state=retrying", "timeout"), page("/jobs?topic=@&state=retrying", "timeout"),
 		press(`/jobs/retry-now\?all=1`), submit(""), ready("@", 1),

@@ -28,6 +28,7 @@ func operate(group string) step {
 var (
 	keepsResults  = all(command("queue create @ -p 1 --keep-results 1h"), spread)
 	ackWithResult = api("POST /v1/queues/@/ack", `{"receipts":["{receipt}"],"results":[{"value":"the-result"}]}`)
+	succeededJob  = all(keepsResults, publish, take, ackWithResult)
 )
 
 // roleRows do what the manual says of the roles of `acl add`. Those of the library are in its table.
@@ -36,7 +37,7 @@ var roleRows = []row{
 		command("produce @"), publish, sqs("GetQueueUrl", `"QueueName":"@"`, "/@"), sqsSend, connected(amqpPublish("", "@")), consolePublish,
 	), ready("@", 5)}},
 	{"producer (SNS)", "--producer @-t", snsSubscribed, steps{balanced(snsPublish), ready("@", 1)}},
-	{"observer, job wait (unreleased)", "--observer @", all(keepsResults, publish, take, ackWithResult), steps{balanced(
+	{"observer (unreleased)", "--observer @", succeededJob, steps{balanced(
 		command("job wait @:0:0", "^the-result"), command("job show @:0:0", "result +the-result"),
 		api("GET /v1/jobs/@:0:0?wait=30s", "", `"ending":"succeeded"`, `"value":"the-result"`),
 		fails(command("queue work @ --exec cat --exit"), "group"),

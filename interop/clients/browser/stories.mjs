@@ -78,6 +78,24 @@ await story("on a phone, the jobs of an outage are told from a second fault, and
   await api("DELETE", "/queues/payouts?topics=true");
 });
 
+await story("completed jobs are listed newest first, and their results stay text", admin, async (page) => {
+  await api("PUT", "/queues/exports", '{"partitions":1,"keep_results":"1h"}');
+  const batch = Array.from({ length: 52 }, () => ({ value: "job" }));
+  await api("POST", "/topics/exports/batch", JSON.stringify({ messages: batch }));
+  for (const i of batch.keys()) {
+    const { messages } = await api("POST", "/queues/exports/take?wait=10s");
+    await api("POST", "/queues/exports/ack", JSON.stringify({ receipts: [messages[0].receipt], results: [{ value: `<b>export ${i}</b>` }] }));
+  }
+  await open(page, "/queue?topic=exports");
+  await link(page, "Completed").click();
+  await sees(page.locator("#completed-list tbody tr").first(), "<b>export 51</b>");
+  await accessible(page);
+  await link(page, "Older").click();
+  await link(page, "exports:0:0").click();
+  await sees(page.locator("#job-result"), "<b>export 0</b>");
+  await api("DELETE", "/queues/exports?topics=true");
+});
+
 await story("a search reaches the last of the waiting jobs", admin, async (page) => {
   await api("POST", "/topics/emails/messages", '{"to":"the last one"}');
   await open(page, "/jobs?topic=emails&state=ready&q=%22last+one%22");

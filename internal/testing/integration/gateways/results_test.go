@@ -70,6 +70,11 @@ func TestEndingsOfAJob(t *testing.T) {
 
 		s.losePower()
 		s.wantEnding("q:0:0?wait=30s", queuewire.EndedWithResult, `"A":2`)
+		for node := range s.Nodes { // only one of them leads the results
+			if _, j := s.try(node+1, "GET q:0:0", ""); j.Result == nil {
+				t.Errorf("node %d shows %+v", node+1, j)
+			}
+		}
 		s.wantEnding("q:0:2", queuewire.EndedWithoutResult, "")
 		s.refused("GET q:0:9?wait=30s", "", http.StatusNotFound, "no job")
 		s.refused("GET q:0:0?wait=31s", "", http.StatusBadRequest, "30s")

@@ -29,6 +29,10 @@ func TestReplacementInAnyCombination(t *testing.T) {
 	tryCombinations(t, longtest.Count(t, 2, 10, 500), map[string]string{setting.ReplaceWaiting: "2000"})
 }
 
+func TestResultsInAnyCombination(t *testing.T) {
+	tryCombinations(t, longtest.Count(t, 2, 4, 500), map[string]string{setting.KeepResults: "60000"})
+}
+
 // tryCombinations runs stories with random settings, and with the fixed ones.
 func tryCombinations(t *testing.T, seeds int, fixed map[string]string) {
 	t.Helper()

@@ -59,6 +59,9 @@ func (s *story) takeLease(b *batch) error {
 			if len(receipts) == 0 {
 				continue
 			}
+			if outcome.Verdict == queueapi.Ack && service.KeepsResults(queue) {
+				outcome.Results = slices.Repeat([]*queuewire.ResultReport{{Value: "1"}}, len(receipts))
+			}
 			errs, err := service.Settle(ctx, anybody, queue, receipts, outcome)
 			if err := errors.Join(append(errs, err)...); err != nil {
 				return err

@@ -108,3 +108,17 @@ func TestWaitsSurviveBrokerFailures(t *testing.T) {
 		failInTurn(t, cluster, seen, count, 10)
 	})
 }
+
+func TestSkippedRepeatRecordsNoResult(t *testing.T) {
+	c := fanfoldtest.Start(t).Client()
+	must(t, c.CreateQueue(t.Context(), "q", client.QueueOptions{KeepResults: time.Hour}))
+	handler := client.Idempotent(client.NewMemoryStore(10), func(context.Context, *client.Message) error { return nil })
+	work(t, func(ctx context.Context) error { return c.Subscribe(ctx, "q", handler, client.Options{}) })
+	for _, want := range []error{nil, client.ErrNoResult} {
+		name, err := c.PublishJob(t.Context(), client.Message{Topic: "q", ID: "same"})
+		must(t, err)
+		if _, err := c.Jobs("").Wait(t.Context(), name); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", name, err, want)
+		}
+	}
+}

@@ -234,6 +234,11 @@ func (b *queueBench) deleteGroups() error {
 	defer b.show("deleting the queue " + b.topic)()
 	ctx, cancel := context.WithTimeout(context.Background(), b.app.timeout)
 	defer cancel()
+	for _, group := range b.groups {
+		if setting.Of(setting.KeepResults).On(b.options.Configs) {
+			b.made = append(b.made, setting.ResultsTopic(b.topic, group))
+		}
+	}
 	return errors.Join(wait.Each(b.groups, 8, func(group string) error {
 		for {
 			_, err := admin.DeleteQueue(ctx, b.maker, admin.Queue{Topic: b.topic, Group: group}, admin.QueueDeletion{IfExists: true})

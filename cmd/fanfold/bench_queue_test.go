@@ -38,7 +38,7 @@ func TestBenchQueue(t *testing.T) {
 			t.Error(out)
 		}
 	}
-	want(t, succeed(t, "", short("--groups 2 -c errors.deadletterqueue.topic.name=dlq.mine")...), "jobs/s finished per group", "verified: ")
+	want(t, succeed(t, "", short("--groups 2 -c errors.deadletterqueue.topic.name=dlq.mine -c fanfold.results.keep.ms=60000")...), "jobs/s finished per group", "verified: ")
 	want(t, out, "1 replica, fanfold.delivery.order=key")
 	want(t, succeed(t, "", short("--rate 1 -o json")...), `"notes"`, "too few")
 	fail(t, exitUsage, "--keys", "", short("-c fanfold.delivery.order=key")...)

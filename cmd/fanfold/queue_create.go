@@ -198,6 +198,11 @@ func (a *app) writeMadeQueue(m *admin.MadeQueue, summary []string) error {
 	} else {
 		fmt.Fprintf(&out, "  dead letters  %s\n", state(m.DeadTopic))
 	}
+	for _, t := range m.Created {
+		if t.Name == setting.ResultsTopic(m.Topic, m.Group) {
+			fmt.Fprintf(&out, "  results       %s\n", state(t.Name))
+		}
+	}
 	if m.Jobs != nil && *m.Jobs > 0 {
 		fmt.Fprintf(&out, "  jobs          %s, from the records of the topic; to begin without them: fanfold queue rewind %s --to end\n", units.FormatCount(*m.Jobs), q.Args())
 	}

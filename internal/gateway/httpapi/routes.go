@@ -49,7 +49,7 @@ var routes = []route{
 	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key", "from", "republish"}, 0, (*request).redrive},
 	{"POST", "/v1/queues/{name}/retry-now", []string{"group", "q", "reason", "key", "max", "after", "dry_run"}, 0, (*request).retryNow},
 	{"GET", "/v1/queues/{name}/jobs", []string{"group", "q", "id", "key", "state", "max", "after"}, 0, reading((*request).findJobs)},
-	{"GET", "/v1/jobs/{job}", []string{"group", "wait", "identity"}, 0, (*request).showJob},
+	{"GET", "/v1/jobs/{job}", []string{"wait", "identity", "group"}, 0, (*request).showJob},
 	{"DELETE", "/v1/jobs/{job}", []string{"group", "from"}, 0, onJob(queuewire.DeleteJob)},
 	{"POST", "/v1/jobs/{job}/cancel", []string{"group", "running"}, 0, (*request).cancelJob},
 	{"POST", "/v1/jobs/{job}/run", inGroup, 0, onJob(queuewire.RunJob)},

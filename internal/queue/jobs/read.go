@@ -110,6 +110,8 @@ const ReadBytes = 512 << 10
 type recordReader struct {
 	c   Cluster
 	log *Log
+	// fetchBytes is the size of a fetch, which always returns at least one batch. 0 means ReadBytes.
+	fetchBytes int32
 
 	last    Fetch
 	fetched Fetched
@@ -118,7 +120,7 @@ type recordReader struct {
 // at returns the record at an offset, or nil if the log has none there.
 func (r *recordReader) at(ctx context.Context, partition int32, offset int64) (*kgo.Record, error) {
 	if partition != r.last.Partition || offset < r.last.Offset || offset >= r.fetched.Next {
-		r.last, r.fetched = Fetch{Log: r.log, Partition: partition, Offset: offset, Bytes: ReadBytes}, Fetched{}
+		r.last, r.fetched = Fetch{Log: r.log, Partition: partition, Offset: offset, Bytes: cmp.Or(r.fetchBytes, ReadBytes)}, Fetched{}
 		fetched, err := r.c.Read(ctx, r.last)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			return nil, nil
@@ -142,7 +144,7 @@ func ReadRecord(ctx context.Context, c Cluster, topic string, partition int32, o
 	if err != nil {
 		return nil, err
 	}
-	found, err := (&recordReader{c: c, log: log}).at(ctx, partition, offset)
+	found, err := (&recordReader{c: c, log: log, fetchBytes: 1}).at(ctx, partition, offset)
 	if found == nil && err == nil {
 		err = queuewire.Fail(kerr.OffsetOutOfRange, "", "topic %q has no record at offset %d of partition %d; retention or compaction may have removed it", topic, offset, partition)
 	}

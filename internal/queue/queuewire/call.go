@@ -154,8 +154,11 @@ func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 func (a *Answer) Set(response *kmsg.Tags) { setJSON(response, a) }
 
 func setJSON(tags *kmsg.Tags, value any) {
-	text, _ := json.Marshal(value) // these types cannot fail
-	tags.Set(tagCall, kbin.AppendCompactBytes(nil, text))
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false) // a result's value arrives as its worker wrote it
+	_ = encoder.Encode(value)    // these types cannot fail
+	tags.Set(tagCall, kbin.AppendCompactBytes(nil, bytes.TrimSpace(text.Bytes())))
 }
 
 // CallOf reads the call of a request. Both results are nil if it has none. It refuses fields that it does not

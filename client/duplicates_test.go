@@ -33,6 +33,7 @@ func TestPublishJobsReportsDuplicates(t *testing.T) {
 		client.Message{Topic: "plain", ID: "a"},
 		client.Message{Topic: "plain", ID: "a"},
 	)
+	takeRefs(t, got)
 	if duplicate := (client.Published{Name: first, Duplicate: true}); got[0] != duplicate || got[1] != duplicate {
 		t.Errorf("the duplicates of %s are reported as %+v", first, got[:2])
 	}
@@ -57,6 +58,7 @@ func TestDuplicatesAreUnknownAtKafka(t *testing.T) {
 	c, log := loggingClient(t, kafka.ListenAddrs())
 	got := c.PublishJobs(t.Context(), client.Message{Topic: "q", ID: "a"}, client.Message{Topic: "q"})
 	must(t, c.Close())
+	takeRefs(t, got)
 	if want := []client.Published{{Name: "q:0:0", DuplicateUnknown: true}, {Name: "q:0:1"}}; !slices.Equal(got, want) || log.count("level") != 0 {
 		t.Errorf("the results are %+v, want %+v; the log is: %s", got, want, &log.text)
 	}
@@ -88,5 +90,16 @@ func TestGuideAcceptsAWebhookOnce(t *testing.T) {
 	must(t, acceptWebhook(t.Context(), b.Client(), "evt_17", []byte("paid")))
 	if again := b.Client().PublishJobs(t.Context(), client.Message{Topic: "webhooks", ID: "evt_17"})[0]; !again.Duplicate {
 		t.Errorf("the second webhook is reported as %+v", again)
+	}
+}
+
+// takeRefs checks and clears the refs, whose ends depend on the time.
+func takeRefs(t *testing.T, all []client.Published) {
+	t.Helper()
+	for i, p := range all {
+		if name, token := queuewire.CutIdentity(p.Ref); name != p.Name || token == "" && p.Err == nil {
+			t.Errorf("job %q has the ref %q", p.Name, p.Ref)
+		}
+		all[i].Ref = ""
 	}
 }

@@ -46,7 +46,8 @@ func (n *exportNode) facts() facts {
 	f.add(slices.Collect(image.ACLRules()))
 	f.add(succeed(n.t, "", "quota", "list", "-o", "json"))
 	for t := range image.Topics() {
-		if !isUsersTopic(t) {
+		// A results topic follows from its queue's configs, at the latest with the first result.
+		if !isUsersTopic(t) || setting.IsResultsTopic(t.Name, t.Configs) {
 			continue
 		}
 		f.add(t.Name, "partitions", len(t.Partitions))

@@ -26,7 +26,7 @@ func (x *exporting) hideTopics() {
 	}
 	for t := range x.image.Topics() {
 		// A results topic follows from its queue's setting.
-		if t.Internal || t.Configs[setting.ResultsOf] != "" && !x.hasQueue(t.Name) {
+		if t.Internal || setting.IsResultsTopic(t.Name, t.Configs) && !x.hasQueue(t.Name) {
 			x.leftOut[t.Name] = true
 			continue
 		}

@@ -46,3 +46,9 @@ func KeepResultsMillis(configs map[string]string) int64 {
 func ForeignResultsTopic(topic, group string) string {
 	return fmt.Sprintf("topic %s already exists and is not the results topic of this queue; delete that topic, or do not keep results", ResultsTopic(topic, group))
 }
+
+// IsResultsTopic reports whether a topic with these configs is, or has been, the results topic of a queue.
+func IsResultsTopic(name string, configs map[string]string) bool {
+	topic, group, marked := strings.Cut(configs[ResultsOf], "/")
+	return marked && name == ResultsTopic(topic, group)
+}

@@ -40,7 +40,7 @@ var roleRows = []row{
 	{"observer (unreleased)", "--observer @", succeededJob, steps{balanced(
 		command("job wait @:0:0", "^the-result"), command("job show @:0:0", "result +the-result"),
 		api("GET /v1/jobs/@:0:0?wait=30s", "", `"ending":"succeeded"`, `"value":"the-result"`),
-		fails(command("queue work @ --exec cat --exit"), "group"),
+		addJob, fails(take, "group"), ready("@", 1),
 	)}},
 	{"worker (results) (unreleased)", "--worker @", all(keepsResults, publish), steps{
 		take, ackWithResult, asAdmin(command("job wait @:0:0", "^the-result")),

@@ -40,6 +40,9 @@ func Remedy(s *QueueState, f jobs.Finding) string {
 	case jobs.WithoutTopic:
 		return fmt.Sprintf("make a new queue with: fanfold queue create %s; or delete this one with: fanfold queue delete %[1]s", q)
 	case jobs.Paused:
+		if s.Push != nil && s.Push.Problem != "" {
+			return "fix the problem with its push first, and then resume it with: fanfold queue resume " + q
+		}
 		return "resume it with: fanfold queue resume " + q
 	case jobs.CutOff:
 		return "if the handlers have ended, stop the wait with: fanfold queue resume " + q

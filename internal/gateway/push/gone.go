@@ -20,7 +20,7 @@ const (
 	maxGoneJobs = maxOpenRequests
 )
 
-// goneState records that a queue's endpoint has responded with 410 Gone, or with another 4xx status while the secret
+// goneState records that a queue's endpoint has responded with 410 Gone, or with 401 while the secret
 // was unproven. It is stored in the metadata, so it survives a change of leader.
 type goneState struct {
 	// PausedAt is when the queue was paused, or zero if it has been resumed since.
@@ -38,9 +38,8 @@ func (g *goneState) problem(q queueapi.Queue) string {
 	if g.Status == 0 {
 		return fmt.Sprintf("the endpoint has answered 410 Gone to job %s at %s, so the queue was paused; to go on: fanfold queue resume %s", job, at, q.Args())
 	}
-	return fmt.Sprintf("the endpoint responded with %d to job %s at %s, and had accepted no job since the promotion, so the queue was paused. "+
-		"A mirror does not copy the push secret; if the endpoint verifies signatures, run: fanfold queue create %s --push-secret-file FILE; "+
-		"then run: fanfold queue resume %[4]s", g.Status, job, at, q.Args())
+	return fmt.Sprintf("the endpoint responded with %d to job %s at %s, and had accepted no job since the promotion, so the queue was paused. %s",
+		g.Status, job, at, secretRemedy(q))
 }
 
 func goneKey(q queueapi.Queue) string { return gonePrefix + q.Topic + "/" + q.Group }
@@ -66,13 +65,18 @@ func (e *endpoint) storeGone(ctx context.Context, g goneState, version uint64, c
 }
 
 // pauseFor pauses the queue after a response to a job, unless the same job has already caused a pause.
-func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job, status int) (before bool, _ error) {
+func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job, status int) (paused, before bool, _ error) {
 	e.goneLock <- struct{}{}
 	defer func() { <-e.goneLock }()
 	name := queuewire.JobName{Topic: e.Queue.Topic, Partition: j.Partition, Offset: j.Offset}.String()
 	g, version := e.loadGone(e.Queues.Definitions())
 	if slices.Contains(g.Jobs, name) {
-		return true, nil
+		return false, true, nil
+	}
+	wasPaused := e.Queues.Config(e.Queue).Paused
+	// proveSecret ends a pause that a 401 has caused, so an operator's pause must not be recorded as one.
+	if status != http.StatusGone && (wasPaused || !e.hasUnprovenSecret()) {
+		return false, false, nil
 	}
 	g.Jobs = append(slices.Clone(g.Jobs[max(0, len(g.Jobs)-maxGoneJobs+1):]), name)
 	g.PausedAt = e.Queues.Now().UTC()
@@ -80,7 +84,8 @@ func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job, status int) (b
 	if status == http.StatusGone {
 		g.Status = 0
 	}
-	return false, e.storeGone(ctx, g, version, map[string]string{setting.Paused: "true"})
+	err := e.storeGone(ctx, g, version, map[string]string{setting.Paused: "true"})
+	return err == nil && !wasPaused, false, err
 }
 
 // noteResumed records that the queue was resumed, so that a later pause is not attributed to the old response.

@@ -68,7 +68,7 @@ type endpoint struct {
 	resumed chan struct{}
 	// goneLock is held while the goneState or the mark of an unproven secret is written. It is a channel of capacity 1.
 	goneLock chan struct{}
-	// unprovenKey caches queueapi.UnprovenSecretKey, which is looked up after each request.
+	// unprovenKey caches queueapi.UnprovenSecretKey, which is looked up for each request.
 	unprovenKey string
 
 	last, lastFailure atomic.Pointer[responseSummary]
@@ -77,6 +77,8 @@ type endpoint struct {
 type responseSummary struct {
 	text string
 	at   time.Time
+	// suspectsSecret is true if an unproven secret may have caused the response.
+	suspectsSecret bool
 }
 
 // New returns a Pusher, and connects it with the queues. metrics may be nil.
@@ -264,6 +266,7 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 	if t.URL == "" {
 		return Result{Kind: flow.Refused}
 	}
+	unproven := e.hasUnprovenSecret()
 	var got outbound.Answer
 	began := time.Now()
 	header, err := headerOf(e.Queue, j, &t, p.queues.Now())
@@ -282,15 +285,23 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 		result.RetryAfter = max(result.RetryAfter, (timeout - took).Truncate(time.Second)) // the handler may still be at work
 		result.Time = result.RetryAfter
 	}
+	suspectsSecret := unproven && mayRejectSecret(got.Status, &result)
 	switch {
 	case result.Kind == flow.Succeeded:
 		if err := e.proveSecret(ctx); err != nil {
 			p.log.Warn("the first successful push after a promotion cannot be recorded", "topic", e.Queue.Topic, "group", e.Queue.Group, "cause", err)
 		}
-	case got.Status == http.StatusGone && result.Kind == flow.Refused, e.mayRejectSecret(got.Status, &result):
+	case got.Status == http.StatusGone && result.Kind == flow.Refused:
 		result.Kind = p.pauseAfter(ctx, e, j, &t, got.Status)
+	case suspectsSecret:
+		// Only the success of another job can show that this job is at fault, so the flow keeps probing, and counts
+		// no attempt. A pause would prevent that success, so it is reserved for the status that blames the credentials.
+		result.Kind = flow.Throttled
+		if got.Status == http.StatusUnauthorized {
+			p.pauseAfter(ctx, e, j, &t, got.Status)
+		}
 	}
-	last := &responseSummary{text, p.queues.Now()}
+	last := &responseSummary{text, p.queues.Now(), suspectsSecret}
 	e.last.Store(last)
 	if result.Kind.IsFailure() {
 		e.lastFailure.Store(last)
@@ -311,7 +322,10 @@ func (p *Pusher) pauseAfter(ctx context.Context, e *endpoint, j *queueapi.Job, s
 	if now := p.queues.Definitions().PushTarget(e.Queue); now.URL != sentTo.URL || now.Secret != sentTo.Secret {
 		return flow.Refused // the change may have fixed the cause
 	}
-	before, err := e.pauseFor(ctx, j, status)
+	paused, before, err := e.pauseFor(ctx, j, status)
+	if paused {
+		p.log.Warn("a queue is paused because of its endpoint's response", "topic", e.Queue.Topic, "group", e.Queue.Group, "cause", e.status().Problem)
+	}
 	if before {
 		return flow.Answered
 	}

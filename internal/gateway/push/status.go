@@ -30,6 +30,8 @@ func (e *endpoint) status() queuewire.PushStatus {
 	job := queuewire.JobName{Topic: e.Queue.Topic, Partition: f.Job.Partition, Offset: f.Job.Offset}
 	next := max(0, time.Until(f.Next)).Round(time.Second)
 	switch {
+	case (f.Down || f.Alone) && e.lastFailure.Load().suspectsSecret && e.hasUnprovenSecret():
+		s.Problem = fmt.Sprintf("the endpoint has accepted no job since the promotion (job %s got %s), so failed jobs wait and use no attempts. %s", job, failure, secretRemedy(e.Queue))
 	case f.Down:
 		s.Problem = fmt.Sprintf("the endpoint is unavailable (%s), so the jobs wait; the next attempt is in %v, or now with: fanfold queue resume %s", failure, next, e.Queue.Args())
 	case f.Alone:

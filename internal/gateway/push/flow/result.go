@@ -13,7 +13,7 @@ const (
 	// Answered is the handler's own verdict on the job, such as 500. The endpoint works.
 	Answered Kind = iota
 	Succeeded
-	// Throttled is 429. It never counts as an attempt.
+	// Throttled is 429, or a failure that an unproven secret may have caused. It never counts as an attempt.
 	Throttled
 	// Unavailable is 502 and above, or a broken connection. Either the job or the endpoint is at fault.
 	Unavailable

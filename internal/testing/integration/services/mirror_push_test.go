@@ -3,6 +3,7 @@
 package services_test
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -31,6 +32,8 @@ const (
 type hookRig struct {
 	*simrig.Rig
 	accepted atomic.Int64
+	// refusal is the status code for a wrong signature, or 0 for 401.
+	refusal atomic.Int64
 }
 
 // createHooks creates the queue. A single counted failure makes a job a dead letter.
@@ -38,7 +41,7 @@ func createHooks(r *simrig.Rig) {
 	r.Call(http.MethodPut, "queues/hooks", fmt.Sprintf(`{"partitions":1,"max_deliveries":1,"push":"http://%s/","push_secret":%q}`, r.EndpointHost().IP(), hookSecret))
 }
 
-// serveHooks starts the endpoint. The jobs "invalid", "rejected" and "limited" always fail.
+// serveHooks starts the endpoint. The jobs "invalid", "unauthorized", "rejected" and "limited" always fail.
 func serveHooks(r *simrig.Rig, verifies bool) *hookRig {
 	h := &hookRig{Rig: r}
 	verifier, err := webhooks.NewWebhook(hookSecret)
@@ -49,7 +52,12 @@ func serveHooks(r *simrig.Rig, verifies bool) *hookRig {
 		body, _ := io.ReadAll(req.Body)
 		switch {
 		case verifies && verifier.Verify(body, req.Header) != nil:
+			w.WriteHeader(cmp.Or(int(h.refusal.Load()), http.StatusUnauthorized))
+		case string(body) == "unauthorized":
 			w.WriteHeader(http.StatusUnauthorized)
+		case string(body) == "slow":
+			time.Sleep(12 * time.Second)
+			h.accepted.Add(1)
 		case string(body) == "invalid":
 			w.WriteHeader(http.StatusBadRequest)
 		case string(body) == "rejected":
@@ -133,16 +141,48 @@ func TestPromotedPushWorksWithoutVerification(t *testing.T) {
 	})
 }
 
-func TestInvalidJobPausesAPromotedQueueOnce(t *testing.T) {
+func TestInvalidJobsDoNotBlockAPromotedQueue(t *testing.T) {
 	withMirrors(t, 1, func(_ *testing.T, r *mirrorRig) {
 		createHooks(r.source)
 		h := serveHooks(r.target, false)
 		r.failOver()
-		h.send("invalid", 1)
-		h.want("accepted=0 dead=0 paused=true")
-		h.resume()
-		h.want("accepted=0 dead=1 paused=false")
+		h.send("invalid", 20)
+		h.want("accepted=0 dead=0 paused=false")
+		h.send("job", 5)
+		h.Pass(time.Minute)
+		h.want("accepted=5 dead=20 paused=false")
 	})
+}
+
+func TestConcurrentSuccessEndsThePauseOfAPromotedQueue(t *testing.T) {
+	withMirrors(t, 1, func(_ *testing.T, r *mirrorRig) {
+		createHooks(r.source)
+		h := serveHooks(r.target, false)
+		r.failOver()
+		h.send("slow", 1)
+		h.send("unauthorized", 1)
+		h.want("accepted=1 dead=1 paused=false")
+	})
+}
+
+func TestOnlyJobSurvivesAWrongPushSecret(t *testing.T) {
+	for _, status := range []int64{400, 401, 500} {
+		t.Run(fmt.Sprint(status), func(t *testing.T) {
+			withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+				createHooks(r.source)
+				h := serveHooks(r.target, true)
+				h.refusal.Store(status)
+				r.failOver()
+				h.send("job", 1)
+				h.want(fmt.Sprint("accepted=0 dead=0 paused=", status == 401))
+				h.resume()
+				wantParts(t, h.want("accepted=0 dead=0 paused=false").Push.Problem, "--push-secret-file")
+				h.setSecret(hookSecret)
+				h.resume()
+				h.want("accepted=1 dead=0 paused=false")
+			})
+		})
+	}
 }
 
 func TestPushSecretIsUnprovenAgainAfterASecondFailover(t *testing.T) {

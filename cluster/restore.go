@@ -69,6 +69,29 @@ func (h Hold) Change() []DefinitionChange {
 	return []DefinitionChange{{Key: holdKey, Value: string(h), Remove: h == NoHold}}
 }
 
+// delaysHoldKey marks a hold that also suspends delayed exchanges. It is stored from delaysHoldLevel on.
+const (
+	delaysHoldKey   = "cluster/hold-delays"
+	delaysHoldLevel = 14
+)
+
+// FailoverHold returns the changes for `serve --hold` and `cluster hold`. Unlike the hold of a restore, this hold
+// suspends delayed exchanges, because another cluster delivers their messages.
+func (i *Image) FailoverHold() []DefinitionChange {
+	changes := HoldAll.Change()
+	if i.FeatureLevel() < delaysHoldLevel {
+		return changes
+	}
+	return append(changes, DefinitionChange{Key: delaysHoldKey, Owners: []Owner{DefinitionOwner(holdKey)}})
+}
+
+// HoldsDelays reports whether delayed exchanges are suspended.
+func (i *Image) HoldsDelays() bool {
+	mark, marked := i.Definition(delaysHoldKey)
+	hold, _ := i.Definition(holdKey)
+	return marked && mark.Version == hold.Version // a restore replaces the hold that was in the backup
+}
+
 // Text explains the hold to people. It is empty if there is none.
 func (h Hold) Text() string {
 	switch h {

@@ -17,6 +17,7 @@ func newClusterHold(a *app) *cobra.Command {
 		Short: "Suspend all pushes, schedules, expiry and retention",
 		Long: `Puts a running cluster on hold until "fanfold cluster resume". The cluster still
 serves producers, consumers and workers, and open push requests can finish.
+Delayed exchanges keep their messages until the hold ends.
 
 Use it before a planned switch to a standby. Unlike the pause of a queue or a
 schedule, a hold is not mirrored, so the standby starts its pushes and schedules

@@ -74,7 +74,11 @@ func insist(ctx context.Context, c *admin.Client, call backupwire.Call, use func
 
 // Hold gives a running cluster the hold of a restored one.
 func Hold(ctx context.Context, c *admin.Client) error {
-	return insist(ctx, c, backupwire.Call{Verb: backupwire.Hold}, func(*backupwire.Answer) error { return nil })
+	err := insist(ctx, c, backupwire.Call{Verb: backupwire.Hold}, func(*backupwire.Answer) error { return nil })
+	if errors.Is(err, kerr.InvalidRequest) || errors.Is(err, backupwire.ErrNotServed) { // the broker does not know the verb
+		return errors.New("these brokers do not support a hold (Fanfold 0.7 or later is required); pause each push queue and schedule instead")
+	}
+	return err
 }
 
 // Resume ends the hold of a restored cluster, and returns which it was.

@@ -20,7 +20,7 @@ func (n *Node) holdAtStart(ctx context.Context) error {
 	if !staticSetting[bool](n, StartHoldSetting) {
 		return nil
 	}
-	if _, err := n.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: cluster.HoldAll.Change()}); err != nil {
+	if _, err := n.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: n.Image().FailoverHold()}); err != nil {
 		return fmt.Errorf("put the cluster on hold: %w", err)
 	}
 	n.opts.Logger.Warn("this node has put the cluster on hold, which suspends pushes, schedules, expiry and retention; " +

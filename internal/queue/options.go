@@ -175,7 +175,7 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 	var last *cluster.Image
 	sameForNode := func(a, b *cluster.Image) bool {
 		x, y := a.BrokerConfig(s.node.NodeID(), nil), b.BrokerConfig(s.node.NodeID(), nil)
-		return maps.Equal(x.Dynamic, y.Dynamic) && maps.Equal(x.DynamicDefault, y.DynamicDefault) && a.Hold() == b.Hold()
+		return maps.Equal(x.Dynamic, y.Dynamic) && maps.Equal(x.DynamicDefault, y.DynamicDefault) && a.Hold() == b.Hold() && a.HoldsDelays() == b.HoldsDelays()
 	}
 	return func(image *cluster.Image) {
 		if last != nil && sameForNode(last, image) && recordsAttempts(last) == recordsAttempts(image) {
@@ -214,6 +214,8 @@ func (s *Service) Rules(k share.Key) share.Config {
 	image := s.node.Image()
 	q := queuewire.Queue{Topic: s.topicName(k.Topic), Group: k.Group}
 	rules := rulesOf(&c, holdsExpiry(image, q))
+	// This is not part of holdsExpiry, because the preview of a resume would count due messages as removed.
+	rules.Expiry.Held = rules.Expiry.Held || image.HoldsDelays()
 	rules.Expiry.Delivers = rules.Expiry.On() && IsDelayQueue(catalog.LookUp(image, q))
 	// A queue that has just been deleted has the default configs. Its waiting workers must not get the delayed jobs.
 	rules.EndDelays = !c.Delays && image.Queue(cluster.QueueKey{Topic: q.Topic, Group: q.Group}) != nil

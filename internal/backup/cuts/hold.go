@@ -5,7 +5,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -23,5 +22,5 @@ func (s *Service) holdCluster(ctx context.Context) error {
 		return protocol.Errorf(kerr.UnsupportedVersion,
 			"a hold needs feature level %d: finish the upgrade of this cluster, or pause each push queue and schedule", runningHoldLevel)
 	}
-	return s.define(ctx, cluster.HoldAll.Change())
+	return s.define(ctx, image.FailoverHold())
 }

@@ -120,6 +120,25 @@ func TestARestoredClusterDeliversDelayedMessages(t *testing.T) {
 	})
 }
 
+func TestAFailoverHoldKeepsDelayedMessages(t *testing.T) {
+	simulate(t, func(s simulation) {
+		c := s.at(1)
+		define := func(changes []cluster.DefinitionChange) {
+			c.ok(errOf(s.Node(1).Queues().Define(s.t.Context(), queueapi.Itself("test"), nil, changes...)))
+		}
+		c.declareLater(true)
+		for _, next := range []cluster.Hold{cluster.NoHold, cluster.HoldAll} { // a resume, and a restore
+			c.ok(c.publish("later", "k", delayed("A", 3*time.Second)))
+			define(s.Node(1).Local().Image().FailoverHold())
+			s.pass(10 * time.Second)
+			c.ready(0)
+			define(next.Change())
+			s.pass(5 * time.Second)
+			c.get("A")
+		}
+	})
+}
+
 func TestDelayedMessagesOutlastCrashes(t *testing.T) {
 	simulate(t, func(s simulation) {
 		const n = 300

@@ -114,15 +114,24 @@ func (a *app) writePromoted(all []mirror.Promoted, dryRun bool) error {
 
 func whatItLacks(p *mirror.Promoted) string {
 	switch {
+	case p.NeverSeen:
+		return "no mirror has reported copying it, so it may lack all records of the source"
 	case p.SeenAgo != nil:
-		return fmt.Sprintf("it lacks %s that the source had %s ago, and whatever the source got later. It was last complete %s ago",
-			units.Plural(p.Missing, "record"), units.FormatAge(*p.SeenAgo), units.FormatAge(*p.Behind))
+		return fmt.Sprintf("it lacks %s that the source had %s ago, and whatever the source got later. %s",
+			units.Plural(p.Missing, "record"), units.FormatAge(*p.SeenAgo), lastComplete(p))
 	case p.Missing > 0:
-		return fmt.Sprintf("it lacks %s of the source. It was last complete %s ago", units.Plural(p.Missing, "record"), units.FormatAge(*p.Behind))
+		return fmt.Sprintf("it lacks %s of the source. %s", units.Plural(p.Missing, "record"), lastComplete(p))
 	case slices.ContainsFunc(p.Notes, func(note string) bool { return strings.HasPrefix(note, mirror.OverruledPrefix) }):
 		return "the source has no later offsets"
 	}
 	return "it ends at the same offsets as the source"
+}
+
+func lastComplete(p *mirror.Promoted) string {
+	if p.NeverComplete {
+		return "It was never reported as complete"
+	}
+	return "It was last complete " + units.FormatAge(*p.Behind) + " ago"
 }
 
 func howItGoesOn(name admin.Queue, q mirror.PromotedQueue) string {

@@ -26,6 +26,9 @@ type Definitions struct {
 type History struct {
 	// IntervalStarts maps a schedule's name to the time from which its interval counts, in milliseconds since 1970.
 	IntervalStarts map[string]int64 `json:"interval_starts,omitempty"`
+	// HeldTicks maps a schedule's name to the time up to which its ticks have a job or were skipped. Only a cluster on hold
+	// reports it.
+	HeldTicks map[string]int64 `json:"held_ticks,omitempty"`
 	// DeletedQueues lists the queues that were deleted while their topics stayed.
 	DeletedQueues []admin.Queue `json:"deleted_queues,omitempty"`
 }

@@ -12,16 +12,22 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// gaps holds the first offset of each gap that forced promotions have left in a topic, by partition. The source has such
-// gaps when a failover is reversed, and they must not be counted as records.
-type gaps map[int][]int64
+// gaps describes the offsets of a topic that must not be counted as records. The source has gaps from forced promotions
+// when a failover is reversed.
+type gaps struct {
+	// begins holds the first offset of each gap, by partition.
+	begins map[int][]int64
+	// starts holds the topic's start offsets. Nothing before them counts, because a deleted gap cannot be recognized.
+	starts topicOffsets
+}
 
 // countBetween returns the number of offsets between two positions in each partition, without the gaps.
 func (g gaps) countBetween(from, to []int64) int64 {
-	count := lagOf(to, from)
+	var count int64
 	for number, end := range to {
-		start := topicOffsets{at: from}.of(number)
-		for _, begin := range g[number] {
+		start := max(0, topicOffsets{at: from}.of(number), g.starts.of(number))
+		count += max(0, end-start)
+		for _, begin := range g.begins[number] {
 			count -= max(0, min(end, begin+gapOffsets)-max(start, begin))
 		}
 	}
@@ -34,11 +40,11 @@ func (c *cluster) countBetween(ctx context.Context, topic string, from, to []int
 	return c.knownGaps(topic).countBetween(from, to)
 }
 
-// knownGaps returns what findGaps has found, or nil.
+// knownGaps returns what findGaps has found, or the zero value.
 func (c *cluster) knownGaps(topic string) gaps {
 	l := c.layout.Load()
 	if l == nil || l.topics[topic] == nil {
-		return nil
+		return gaps{}
 	}
 	cached, _ := c.gaps.Load(l.topics[topic].id)
 	found, _ := cached.(gaps)
@@ -48,23 +54,27 @@ func (c *cluster) knownGaps(topic string) gaps {
 // findGaps looks up a topic's gaps once, if one could lie between two positions. After a failure the next call tries again.
 func (c *cluster) findGaps(ctx context.Context, topic string, from, to []int64) {
 	t := c.layout.Load().topics[topic]
-	if t == nil || lagOf(to, from) < gapOffsets || c.knownGaps(topic) != nil || c.failure.Load() != nil {
+	if t == nil || lagOf(to, from) < gapOffsets || c.knownGaps(topic).begins != nil || c.failure.Load() != nil {
 		return
 	}
-	if found, err := c.readGaps(ctx, t); err == nil {
-		c.gaps.Store(t.id, found)
+	begins, err := c.readGaps(ctx, t)
+	if err != nil {
+		return
+	}
+	if starts := c.offsets(ctx, logStart, []string{topic})[topic]; starts.err == nil {
+		c.gaps.Store(t.id, gaps{begins, starts})
 	}
 }
 
 // readGaps reads the batches at which a topic and its ancestors were promoted, because only some promotions leave a gap.
-func (c *cluster) readGaps(ctx context.Context, t *topicLayout) (gaps, error) {
+func (c *cluster) readGaps(ctx context.Context, t *topicLayout) (map[int][]int64, error) {
 	listing, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	mirrors, _, err := admin.ListMirrors(listing, c.Client, t.name)
 	if err != nil && !errors.Is(err, mirrorwire.ErrNotServed) {
 		return nil, err
 	}
-	found := gaps{}
+	found := map[int][]int64{}
 	if len(mirrors) == 0 {
 		return found, nil
 	}

@@ -39,6 +39,11 @@ type Promoted struct {
 	Behind *int64          `json:"behind_ms,omitempty"`
 	Queues []PromotedQueue `json:"queues"`
 	Notes  []string        `json:"notes"`
+
+	// NeverSeen is true if the source's offsets were never read, so that Missing is unknown. NeverComplete is true if the
+	// copy is not known to have caught up. SeenAgo and Behind, respectively, are then the mirror's age.
+	NeverSeen     bool `json:"source_never_seen,omitempty"`
+	NeverComplete bool `json:"never_complete,omitempty"`
 }
 
 // PromotedQueue is a queue that has moved with its topic.
@@ -117,6 +122,9 @@ type promotion struct {
 	// skipErrors explains what a forced promotion had to skip.
 	skipErrors []error
 
+	// ticks holds mirrorwire.Promote.Ticks for each topic.
+	ticks map[string]map[string]int64
+
 	adopted adopted
 	// deleted lists the queues on the promoted topics that the source has deleted.
 	deleted []admin.Queue
@@ -152,7 +160,7 @@ func Promote(ctx context.Context, cfg Config, mirrors []mirrorwire.Mirror, opts 
 	if !p.DryRun {
 		p.cfg.Note("promoting %s with %s", units.Plural(int64(len(p.names)), "topic"), units.Plural(int64(len(p.movedQueues())), "queue"))
 	}
-	for _, step := range []func(context.Context) error{p.readCopies, p.describe, p.applyDefinitions, p.prepareQueues, p.markDeletedQueues, p.moveQueues, p.leaveGaps} {
+	for _, step := range []func(context.Context) error{p.readCopies, p.describe, p.checkTTLs, p.applyDefinitions, p.prepareQueues, p.markDeletedQueues, p.moveQueues, p.carryTicks, p.leaveGaps} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -221,7 +229,7 @@ func (p *promotion) call(ctx context.Context, names []string, dryRun bool) (done
 	for some := range slices.Chunk(names, mirrorwire.MaxTopics) {
 		call := mirrorwire.Call{DryRun: dryRun}
 		for _, name := range some {
-			call.Promote = append(call.Promote, mirrorwire.Promote{ID: p.mirrors[name].ID, Ends: p.ends[name].at, Complete: p.results[name].Behind == nil})
+			call.Promote = append(call.Promote, mirrorwire.Promote{ID: p.mirrors[name].ID, Ends: p.ends[name].at, Complete: p.results[name].Behind == nil, Ticks: p.ticks[name]})
 		}
 		if _, err := p.target.CallMirrors(ctx, call); err != nil {
 			return done, err
@@ -252,12 +260,14 @@ func (p *promotion) describe(ctx context.Context) error {
 		result.Missing = p.countMissing(state)
 		if !asked || source.err != nil {
 			result.SeenAgo = new(now - max(state.SeenMillis, state.CreatedMillis))
+			result.NeverSeen = state.SeenMillis == 0
 			for _, problem := range state.Progress.Problems {
 				problems[problem] = append(problems[problem], state.Topic)
 			}
 		}
 		if result.SeenAgo != nil || result.Missing > 0 {
 			result.Behind = new(state.Behind(now).Milliseconds())
+			result.NeverComplete = state.CompleteMillis == 0
 		}
 	}
 	for _, problem := range slices.Sorted(maps.Keys(problems)) {

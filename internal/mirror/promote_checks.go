@@ -72,6 +72,9 @@ func (p *promotion) runChecks(ctx context.Context) error {
 		return err
 	}
 	linked := slices.DeleteFunc(f.linked(), func(name string) bool { return !slices.Contains(p.names, name) })
+	if err := p.awaitPushes(ctx, linked); err != nil {
+		return err
+	}
 	if err := p.awaitComplete(ctx, linked); err != nil {
 		return err
 	}
@@ -236,6 +239,39 @@ func (p *promotion) checkReaders(name string) error {
 	return cmp.Or(r.failure, r.stateFailures[name])
 }
 
+// errOpenRequests means that a queue starts no more push requests, but still has locked jobs or cannot count them.
+var errOpenRequests = errors.New("the source may still have open push requests, whose jobs would run in both clusters: " +
+	"try again when fanfold queue describe shows no locked jobs there")
+
+// awaitPushes waits for the requests that were open when the source was paused or put on hold. It precedes the other
+// checks, because the end of a request changes its job's state, and can write a result or a dead letter.
+func (p *promotion) awaitPushes(ctx context.Context, names []string) error {
+	if p.Force {
+		return nil
+	}
+	deadline := time.Now().Add(p.source.Timeout())
+	for round := 0; ; round++ {
+		var busy []string
+		for i, err := range wait.Each(names, checksInParallel, func(name string) error { return p.checkWorkers(ctx, name) }) {
+			if errors.Is(err, errOpenRequests) { // checkConsumers reports other errors
+				busy = append(busy, names[i])
+			}
+		}
+		switch {
+		case len(busy) == 0:
+			return nil
+		case time.Now().After(deadline):
+			return p.failUnlessForced(busy, errOpenRequests)
+		case round == 0:
+			p.cfg.Note("%s: waiting for the source's open push requests", SomeOf(busy))
+		}
+		if !wait.For(ctx, time.Second) {
+			return admin.ErrInterrupted
+		}
+		names = busy
+	}
+}
+
 // checkWorkers returns an error if a queue still works at the source.
 func (p *promotion) checkWorkers(ctx context.Context, topic string) error {
 	if len(p.queuesOf(topic)) == 0 {
@@ -243,7 +279,7 @@ func (p *promotion) checkWorkers(ctx context.Context, topic string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.source.Timeout())
 	defer cancel()
-	queues, err := admin.FindQueues(ctx, p.source.Client, queuewire.List{Topic: topic, Details: queuewire.Details{State: true, Workers: true}})
+	queues, err := admin.FindQueues(ctx, p.source.Client, queuewire.List{Topic: topic, Details: queuewire.Details{State: true, Workers: true, Counts: !p.Force}})
 	if err != nil {
 		return fmt.Errorf("%s: %w", p.source.title, err)
 	}
@@ -251,12 +287,16 @@ func (p *promotion) checkWorkers(ctx context.Context, topic string) error {
 	for i := range queues {
 		q := &queues[i]
 		switch {
-		case ofSNS && (q.Paused || p.queuesOf(topic)[0].Unfinished == 0):
+		case (ofSNS || q.Push != nil) && (q.Paused || p.source.isOnHold(ctx)):
+			if !p.Force && (q.Locked == nil || *q.Locked > 0) {
+				return errOpenRequests
+			}
+		case ofSNS && p.queuesOf(topic)[0].Unfinished == 0:
 		case ofSNS:
-			return errors.New("SNS still delivers its messages at the source: wait for that, or pause the queue there")
-		case q.Push != nil && !q.Paused && !p.source.isOnHold(ctx):
+			return errors.New("SNS still delivers its messages at the source: wait for that, pause the queue there, or run fanfold cluster hold there")
+		case q.Push != nil:
 			return errors.New("the source still posts its jobs, which would run in both clusters: pause the queue there first, or run fanfold cluster hold there")
-		case q.Push == nil && (q.NumWorkers > 0 || q.State == "Stable"):
+		case q.NumWorkers > 0 || q.State == "Stable":
 			return fmt.Errorf("%s still has %s at the source, so jobs would run in both clusters: stop them first. One that uses HTTP or SQS counts for a minute after its last call",
 				q.Key(), units.Plural(int64(max(q.NumWorkers, 1)), "worker"))
 		}

@@ -71,7 +71,7 @@ func (p *promotion) compareSettings(ctx context.Context, q movedQueue) error {
 		}
 	}
 	if !p.Force && !p.DryRun && q.source.Unfinished != 0 && ttlOf(own) < ttlOf(q.source.Configs) {
-		return errors.New("its time to live is shorter here than at the source, so jobs could expire at once; remove that setting or policy here until after the promotion")
+		return errShorterTTL // checkTTLs cannot foresee a definition that fails to apply
 	}
 	if p.DryRun || q.source.Configs[setting.Name] != "" || own[setting.InvalidDelays] != "" { // see catalog.Entry.CameByJoining
 		return nil

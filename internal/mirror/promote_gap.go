@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/setting"
@@ -23,7 +24,7 @@ import (
 
 const (
 	// gapOffsets must exceed the number of records that a partition of the source has beyond its copy.
-	gapOffsets = 1_000_000_000
+	gapOffsets = mirrorwire.GapOffsets
 	// gapTries limits the attempts to write a gap to a 0.5 broker. An attempt fails if a running mirror writes at that
 	// offset first.
 	gapTries = 100

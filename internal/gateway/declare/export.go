@@ -51,7 +51,7 @@ func (s *Service) export(ctx context.Context, c queueapi.Caller, call *apply.Fil
 		added: map[string]bool{}, given: map[declared.Ref]bool{}, implied: map[declared.Ref][]declared.Thing{},
 	}
 	if call.WithHistory {
-		x.History = apply.History{IntervalStarts: map[string]int64{}, DeletedQueues: x.deletedQueues()}
+		x.History = apply.History{IntervalStarts: map[string]int64{}, DeletedQueues: x.deletedQueues(), HeldTicks: s.Queues.HeldTicks(ctx, c)}
 	}
 	if err := x.all(ctx); err != nil {
 		return none, err

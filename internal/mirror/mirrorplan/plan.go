@@ -215,7 +215,10 @@ func (p *Plan) Promote(t *cluster.Topic, asked *mirrorwire.Promote) error {
 		return nil
 	case len(ends) != len(t.Partitions):
 		return protocol.Errorf(kerr.InvalidPartitions, "topic %q has %d partitions now, no longer %d: try again", t.Name, len(t.Partitions), len(ends))
+	case len(asked.Ticks) > mirrorwire.MaxTicks, len(asked.Ticks) > 0 && !KeepsApplied(p.Image):
+		return protocol.Errorf(kerr.InvalidRequest, "a promotion carries the ticks of at most %d schedules per topic, and needs feature level %d for that", mirrorwire.MaxTicks, mirrorwire.AppliedLevel)
 	}
+	m.Ticks = asked.Ticks
 	m.PromotedMillis = p.NowMillis
 	m.PromotedAt = ends
 	if asked.Complete {

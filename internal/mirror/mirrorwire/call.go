@@ -96,7 +96,17 @@ type Promote struct {
 	Ends []int64 `json:"ends"`
 	// Complete says that the copy has all that the source has now.
 	Complete bool `json:"complete,omitempty"`
+	// Ticks maps a schedule's name to the time up to which the source has published or skipped its ticks. It requires
+	// AppliedLevel.
+	Ticks map[string]int64 `json:"ticks,omitempty"`
 }
+
+const (
+	// MaxTicks limits the size of Promote.Ticks.
+	MaxTicks = 100
+	// GapOffsets is the size of the gap that a forced promotion leaves.
+	GapOffsets = 1_000_000_000
+)
 
 // DeletedQueue is a queue that the source has deleted while keeping its topic.
 type DeletedQueue struct {

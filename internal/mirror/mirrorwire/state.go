@@ -41,6 +41,8 @@ type State struct {
 	PromotedMillis int64 `json:"promoted_ms,omitempty"`
 	// PromotedAt holds the end offset of each partition at the promotion.
 	PromotedAt []int64 `json:"promoted_at,omitempty"`
+	// Ticks is a copy of Promote.Ticks.
+	Ticks map[string]int64 `json:"ticks,omitempty"`
 }
 
 // Source names the topic of which a mirror is a copy.

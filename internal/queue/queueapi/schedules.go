@@ -133,3 +133,25 @@ func (s *Service) describeSchedule(ctx context.Context, c Caller, call *queuewir
 	}
 	return d, nil
 }
+
+// HeldTicks returns the time up to which each schedule has published or skipped its ticks, in milliseconds. It returns
+// nil unless the cluster is on hold, and omits the schedules that the caller may not see or whose leader does not respond.
+func (s *Service) HeldTicks(ctx context.Context, c Caller) map[string]int64 {
+	image := inner(s).Image()
+	if image.Hold() == cluster.NoHold {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusWithin)
+	defer cancel()
+	ticks := map[string]int64{}
+	for key := range image.Definitions(schedule.Prefix) {
+		def, err := s.findSchedule(c, strings.TrimPrefix(key, schedule.Prefix))
+		if err != nil {
+			continue
+		}
+		if until, err := inner(s).Schedules.DoneUntil(ctx, def); err == nil {
+			ticks[def.Name] = until.UnixMilli()
+		}
+	}
+	return ticks
+}

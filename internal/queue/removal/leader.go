@@ -60,7 +60,7 @@ func (c Counter) countRecords(ctx context.Context, k share.Key, r node.Replica, 
 	if !ok { // another program has replicas of its own
 		return queuewire.Removal{Count: r.HighWatermark() - r.LogStartOffset(), UpTo: true, Causes: change.causes()}, nil
 	}
-	l := ledLog{own, map[string]backlog{}}
+	l := ledLog{own, map[string]backlog{}, gapsOf(c.Queues.Image(), k, own)}
 	for _, k.Group = range slices.Concat(change.Before.Keepers, change.After.Queues) {
 		if start, isNew := change.Starts[k.Group]; isNew {
 			l.queues[k.Group] = backlog{start, r.HighWatermark() - max(start, r.LogStartOffset())}

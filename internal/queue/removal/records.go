@@ -101,6 +101,8 @@ type backlog struct{ start, jobs int64 }
 type ledLog struct {
 	*partition.Partition
 	queues map[string]backlog // by group
+	// gaps holds the first offset of each gap that a forced promotion has left.
+	gaps []int64
 }
 
 // keptFrom returns the first record that one of some queues has not finished, or the end of the log.
@@ -125,20 +127,25 @@ func (l ledLog) startUnder(r *LogRules, ahead int64) int64 {
 // other rules depend on the keys, or on consumer groups.
 func (l ledLog) count(c *logChange) (r queuewire.Removal) {
 	start, soon := l.LogStartOffset(), sharehub.Soon.Milliseconds()
-	certain := l.startUnder(&c.After, 0) - l.startUnder(&c.Before, 0)
+	certain := l.between(l.startUnder(&c.Before, 0), l.startUnder(&c.After, 0))
+	all := l.between(start, l.HighWatermark())
 	unfinished := int64(0)
 	for _, group := range c.After.Queues {
 		unfinished = max(unfinished, l.queues[group].jobs)
 	}
+	finished := all - unfinished
+	if finished < 0 { // a queue has counted a gap as jobs
+		finished = l.HighWatermark() - start - unfinished
+	}
 	most := map[string]int64{
-		byRetention:  max(certain, l.startUnder(&c.After, soon)-l.startUnder(&c.Before, soon)),
-		byCompaction: l.keptFrom(c.After.Keepers) - start,
-		byFinished:   l.HighWatermark() - start - unfinished,
-		byTiering:    l.LocalStartOffset() - start,
+		byRetention:  max(certain, l.between(l.startUnder(&c.Before, soon), l.startUnder(&c.After, soon))),
+		byCompaction: l.between(start, l.keptFrom(c.After.Keepers)),
+		byFinished:   finished,
+		byTiering:    l.between(start, l.LocalStartOffset()),
 	}
 	for _, cause := range c.causes() {
 		if most[cause] > 0 {
-			r.Count = min(r.Count+most[cause], l.HighWatermark()-start)
+			r.Count = min(r.Count+most[cause], all)
 			r.Causes = append(r.Causes, cause)
 		}
 	}

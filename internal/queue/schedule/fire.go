@@ -10,7 +10,6 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/schedule/ticks"
 	"github.com/fanfold/fanfold/partition"
@@ -97,10 +96,7 @@ func (s *Scheduler) fire(ctx context.Context, name string, t *turn) (next time.T
 		return next, err
 	}
 	last, _ := f.replica.LastTick(f.def.Producer)
-	done := f.def.doneUntil(f.skips, last)
-	if mirror, was := catalog.MirrorState(image, f.def.Topic); was { // the jobs of earlier ticks came from its source
-		done = time.UnixMilli(max(done.UnixMilli(), min(mirror.CompleteMillis, now.UnixMilli()))).In(done.Location())
-	}
+	done := f.def.continuesAfter(image, f.skips, last, now)
 	next = series.Next(done)
 	if next.IsZero() || next.After(now) {
 		return next, checkNotAhead(done, now)

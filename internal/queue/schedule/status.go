@@ -82,6 +82,13 @@ func heldBy(image *cluster.Image, topic string) string {
 	return ""
 }
 
+// DoneUntil returns the time up to which all ticks of a schedule have a job or were skipped.
+func (s *Scheduler) DoneUntil(ctx context.Context, def *Stored) (time.Time, error) {
+	st, err := s.ask(ctx, def, 0)
+	image := s.cfg.Queues.Image()
+	return def.continuesAfter(image, def.skipsIn(image), st.Last.TickMillis, s.Now()), err
+}
+
 // RunNow publishes one job beside the ticks. Calls at the same moment may share it.
 func (s *Scheduler) RunNow(ctx context.Context, def *Stored) error {
 	if held := heldBy(s.cfg.Queues.Image(), def.Topic); held != "" {

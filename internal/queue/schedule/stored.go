@@ -167,3 +167,12 @@ func (s *Stored) skipsIn(image *cluster.Image) skips {
 func (s *Stored) doneUntil(k skips, lastTick int64) time.Time {
 	return time.UnixMilli(max(s.SinceMillis, k.UntilMillis, lastTick))
 }
+
+// continuesAfter is doneUntil, but includes the ticks whose jobs came from the source of a promoted topic.
+func (s *Stored) continuesAfter(image *cluster.Image, k skips, lastTick int64, now time.Time) time.Time {
+	mirror, _ := catalog.MirrorState(image, s.Topic)
+	if until, exact := mirror.Ticks[s.Name]; exact && s.SinceMillis <= mirror.PromotedMillis {
+		return time.UnixMilli(max(until, k.UntilMillis, lastTick))
+	}
+	return s.doneUntil(k, max(lastTick, min(mirror.CompleteMillis, now.UnixMilli())))
+}

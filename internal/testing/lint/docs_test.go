@@ -158,7 +158,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 }
 
 // notFiles look like paths of this repository, and are none.
-var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/upgrade-hold", "cluster/last-backup", "broker/NN_name.go", "log/slog"}
+var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/hold-delays", "cluster/upgrade-hold", "cluster/last-backup", "broker/NN_name.go", "log/slog"}
 
 // TestNamedFilesExist checks paths in backticks, such as those in the map of docs/internals/architecture.md.
 // They may have wildcards.

@@ -2,15 +2,19 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -38,8 +42,11 @@ func newMirrorReverse(a *app) *cobra.Command {
 in use. --from selects the cluster in use, and --brokers the one that you left.
 
 For each topic whose copy was promoted in the source, the command saves the
-records that were never copied, deletes the topic with its queues, pushes and
-schedules, and creates an empty mirror in its place. This cannot be undone.
+records and definitions that the source lacks, deletes the topic with its
+queues, pushes and schedules, and creates an empty mirror in its place. This
+cannot be undone, so the cluster must be on hold and the queues must have no
+workers. Do not use this command to end a rehearsal.
+
 Other topics are kept. Afterwards, start "mirror run" to fill the mirrors.
 
 The command shows its plan and asks for confirmation. Without a terminal, it
@@ -49,7 +56,7 @@ requires --yes. If it is interrupted, run it again.`,
 	}
 	shared := addMirrorFlags(cmd)
 	var f reverseFlags
-	cmd.Flags().StringVar(&f.saveTo, "save-to", "", "`DIR` for the records that were never copied, with one file per topic; required if there are any")
+	cmd.Flags().StringVar(&f.saveTo, "save-to", "", "`DIR` for the records and definitions that the source lacks; required if there are any")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show what would be replaced")
 	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	f.isJSON = addOutput(cmd)
@@ -66,6 +73,10 @@ func (a *app) reverse(ctx context.Context, m *mirror.Mirror, f *reverseFlags) er
 	if err != nil {
 		return err
 	}
+	inUse := plan.CheckUnused()
+	if f.dryRun && inUse != nil {
+		plan.Notes = append(plan.Notes, inUse.Error())
+	}
 	if f.dryRun || len(plan.Topics) == 0 {
 		return a.answer(f.isJSON(), plan, func() error { return a.writeReversalPlan(plan) }, false)
 	}
@@ -74,74 +85,131 @@ func (a *app) reverse(ctx context.Context, m *mirror.Mirror, f *reverseFlags) er
 			return err
 		}
 	}
+	if inUse != nil {
+		return inUse
+	}
 	if err := a.confirmReversal(ctx, plan, f); err != nil {
 		return err
 	}
-	failure := m.Reverse(ctx, plan, func(o *mirror.Original) error { return a.saveUncopied(ctx, o, f.fileOf(o)) })
+	failure := m.Reverse(ctx, plan, func(o *mirror.Original) error { return a.saveOriginal(ctx, o, f) })
 	if f.isJSON() {
 		return cmp.Or(failure, a.writeJSON(plan))
 	}
 	var lines []string
 	for i := range plan.Topics {
-		if o := &plan.Topics[i]; o.Deleted && len(o.Uncopied) > 0 {
-			lines = append(lines, fmt.Sprintf("The uncopied records of %s are in %s.", o.Topic, f.fileOf(o)))
+		o := &plan.Topics[i]
+		if o.Deleted && len(o.Uncopied) > 0 {
+			lines = append(lines, fmt.Sprintf("The uncopied records of %s are in %s.", o.Topic, f.fileOf(o, ".jsonl")))
+		}
+		if o.Deleted && len(o.Missing) > 0 {
+			lines = append(lines, fmt.Sprintf("The uncopied definitions of %s are in %s.", o.Topic, f.fileOf(o, ".yaml")))
 		}
 	}
 	if failure == nil {
 		lines = append(lines, "Replaced "+units.Plural(int64(len(plan.Topics)), "topic")+` with empty mirrors. Start "fanfold mirror run" to fill them.`,
-			`Set the secrets of any push queues again. If this cluster is on hold, run "fanfold cluster resume".`)
+			`Set the secrets of any push queues again, and run "fanfold cluster resume".`)
 	}
 	a.writeLines(lines)
 	return failure
 }
 
-func (f *reverseFlags) fileOf(o *mirror.Original) string {
-	return filepath.Join(f.saveTo, filepath.Base(o.Topic)+".jsonl")
+func (f *reverseFlags) fileOf(o *mirror.Original, extension string) string {
+	return filepath.Join(f.saveTo, filepath.Base(o.Topic)+extension)
 }
 
 func (a *app) writeReversalPlan(plan *mirror.Reversal) error {
-	defer a.writeLines(plan.Notes)
+	address := strings.Join(plan.Brokers, ",")
 	if len(plan.Topics) == 0 {
-		return a.say("No topic needs to be replaced.")
+		return a.say("No topic at %s needs to be replaced. If you are ending a rehearsal, do not swap the addresses: delete the promoted topics in the standby instead.", address)
 	}
-	topics := a.newTable(table.Left("TOPIC TO REPLACE"), table.Right("UNCOPIED OFFSETS"))
+	if err := a.say("These topics will be deleted in the cluster at %s:", address); err != nil {
+		return err
+	}
+	var notes []string
+	topics := a.newTable(table.Left("TOPIC TO REPLACE"), table.Right("UNFINISHED JOBS"), table.Right("UNCOPIED OFFSETS"))
 	for i := range plan.Topics {
-		topics.Row(plan.Topics[i].Topic, units.FormatCount(plan.Topics[i].UncopiedOffsets()))
+		o := &plan.Topics[i]
+		topics.Row(o.Topic, units.FormatCount(o.Unfinished), units.FormatCount(o.UncopiedOffsets))
+		for _, missing := range o.Missing {
+			notes = append(notes, "the source lacks "+missing)
+		}
 	}
+	if len(plan.Kept) > 0 {
+		notes = append(notes, "these topics are kept with their pushes and schedules, because the source has no promoted copy of them: "+strings.Join(plan.Kept, ", "))
+	}
+	defer a.writeLines(append(notes, plan.Notes...))
 	return topics.Write(a.stdout)
 }
 
 func (a *app) confirmReversal(ctx context.Context, plan *mirror.Reversal, f *reverseFlags) error {
-	if f.saveTo == "" && slices.ContainsFunc(plan.Topics, func(o mirror.Original) bool { return len(o.Uncopied) > 0 }) {
-		return usagef("some records were never copied, so nothing was changed; choose a directory for them with --save-to")
+	if f.saveTo == "" && slices.ContainsFunc(plan.Topics, func(o mirror.Original) bool { return o.NeedsSaving() }) {
+		return usagef("the source lacks some records or definitions, so nothing was changed; choose a directory for them with --save-to")
 	}
 	if !f.yes && !a.inTerminal {
 		return usagef("nothing was changed; to delete these topics and replace them with mirrors, add --yes")
 	}
-	question := fmt.Sprintf("Delete %s in this cluster, and create empty mirrors instead?", units.Plural(int64(len(plan.Topics)), "topic"))
+	question := fmt.Sprintf("Delete %s at %s, and create empty mirrors instead?", units.Plural(int64(len(plan.Topics)), "topic"), strings.Join(plan.Brokers, ","))
 	return a.confirmed(ctx, f.yes, question, "nothing was changed")
 }
 
-// saveUncopied writes a topic's uncopied records in the format of `consume -o json`. The file is about to be their
-// only copy, so it is synced, and an existing file is never overwritten.
-func (a *app) saveUncopied(ctx context.Context, o *mirror.Original, path string) error {
+// saveOriginal writes what the source lacks: definitions as an export, and records in the format of `consume -o json`.
+func (a *app) saveOriginal(ctx context.Context, o *mirror.Original, f *reverseFlags) error {
+	if len(o.Missing) > 0 {
+		export := func(out *bufio.Writer) error { return o.Definitions.File.WriteYAML(out, o.Definitions.Comments...) }
+		if err := saveOnlyCopy(f.fileOf(o, ".yaml"), export); err != nil {
+			return err
+		}
+	}
+	if len(o.Uncopied) == 0 {
+		return nil
+	}
+	return saveOnlyCopy(f.fileOf(o, ".jsonl"), func(out *bufio.Writer) error {
+		return a.readUncopied(ctx, o, &jsonSink{out, json.NewEncoder(out)})
+	})
+}
+
+// saveOnlyCopy writes a file atomically and durably. It replaces an existing file only if that loses no line, as when
+// an interrupted reversal is repeated.
+func saveOnlyCopy(path string, write func(*bufio.Writer) error) error {
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s already exists; choose another directory with --save-to", path)
-	}
+	file, err := os.CreateTemp(dir, ".partial-")
 	if err != nil {
 		return err
 	}
 	out := bufio.NewWriterSize(file, outputBufferBytes)
-	err = a.readUncopied(ctx, o, &jsonSink{out, json.NewEncoder(out)})
-	if err := cmp.Or(err, out.Flush(), file.Sync(), file.Close()); err != nil {
-		return errors.Join(err, os.Remove(path))
+	if err := cmp.Or(write(out), out.Flush(), file.Sync(), checkHasLinesOf(file, path), file.Close()); err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
 	}
-	return cmp.Or(vfs.OS.SyncDir(dir), vfs.OS.SyncDir(filepath.Dir(dir)))
+	return cmp.Or(os.Rename(file.Name(), path), vfs.OS.SyncDir(dir), vfs.OS.SyncDir(filepath.Dir(dir)))
+}
+
+// checkHasLinesOf returns an error unless file has all lines of the file at path, if any, in the same order.
+func checkHasLinesOf(file io.ReaderAt, path string) error {
+	existing, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer existing.Close()
+	oldLines := bufio.NewScanner(existing)
+	oldLines.Buffer(nil, math.MaxInt)
+	newLines := bufio.NewScanner(io.NewSectionReader(file, 0, math.MaxInt64))
+	newLines.Buffer(nil, math.MaxInt)
+	unmatched := oldLines.Scan()
+	for unmatched && newLines.Scan() {
+		if bytes.Equal(oldLines.Bytes(), newLines.Bytes()) {
+			unmatched = oldLines.Scan()
+		}
+	}
+	if err := cmp.Or(oldLines.Err(), newLines.Err()); err != nil || !unmatched {
+		return err
+	}
+	return fmt.Errorf("%s already exists with other contents; choose another directory with --save-to", path)
 }
 
 func (a *app) readUncopied(ctx context.Context, o *mirror.Original, into records.Sink) error {

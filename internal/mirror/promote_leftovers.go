@@ -13,11 +13,13 @@ import (
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/text/pattern"
 )
 
 // Policies, exchanges and SNS resources stay in a cluster when its topics become mirrors again. A promotion therefore
-// records what it has applied. A definition that still matches its record is a leftover, which the next promotion
-// brings in line with the source. Any other definition was set by a person, and takes precedence.
+// records what it has applied, and a reversal records what survives it. A definition that still matches its record is a
+// leftover, which the next promotion brings in line with the source. Any other definition was set in the standby by a
+// person, and takes precedence.
 
 // leftovers handles those definitions for one source of a promotion.
 type leftovers struct {
@@ -32,7 +34,7 @@ type leftovers struct {
 	local []declared.Entry
 	// stored holds the target's records by their Entry. It is nil if the target cannot store any.
 	stored map[string]mirrorwire.Applied
-	// inUse holds the scopes with a queue that is not a mirror. Nothing is removed there, because that could lose messages.
+	// inUse holds the scopes with a queue that is not a mirror. A removal there could lose messages.
 	inUse map[declared.Ref]bool
 	// removed holds the IDs of the entries that this promotion has removed.
 	removed map[string]bool
@@ -84,7 +86,7 @@ func (l *leftovers) prepare(ctx context.Context) error {
 	l.removeObsolete(ctx)
 	local := entriesByID(l.local)
 	for _, e := range wanted {
-		record := mirrorwire.Applied{Entry: digestOf(e.ID()), Source: l.selection.source, Digests: []string{digestOf(e.Thing)}}
+		record := recordOf(e, l.selection.source)
 		has, exists := local[e.ID()]
 		if exists && digestOf(has.Thing) != digestOf(e.Thing) {
 			record.Digests = append(record.Digests, digestOf(has.Thing))
@@ -135,8 +137,12 @@ func (l *leftovers) storeRecords(ctx context.Context) error {
 	if l.DryRun || l.stored == nil {
 		return nil
 	}
-	for some := range slices.Chunk(l.records, mirrorwire.MaxApplied) {
-		if _, err := l.target.CallMirrors(ctx, mirrorwire.Call{StoreApplied: some}); err != nil {
+	return l.target.storeApplied(ctx, l.records)
+}
+
+func (c *cluster) storeApplied(ctx context.Context, records []mirrorwire.Applied) error {
+	for some := range slices.Chunk(records, mirrorwire.MaxApplied) {
+		if _, err := c.CallMirrors(ctx, mirrorwire.Call{StoreApplied: some}); err != nil {
 			return err
 		}
 	}
@@ -196,10 +202,10 @@ func (l *leftovers) removeObsolete(ctx context.Context) {
 			continue
 		}
 		if err := l.remove(ctx, e); err != nil {
-			l.note(l.topic, "%s is from an earlier promotion, and the source lacks it, but it is kept: %v", e.Ref, err)
+			l.note(l.topic, "%s is left over from earlier use of this cluster, and the source lacks it, but it is kept: %v", e.Ref, err)
 			continue
 		}
-		l.note(l.topic, "%s is removed, because it is from an earlier promotion and the source has deleted it", e.Ref)
+		l.note(l.topic, "%s is removed, because it is left over from earlier use of this cluster and the source has deleted it", e.Ref)
 		l.records = append(l.records, mirrorwire.Applied{Entry: digestOf(e.ID())})
 	}
 }
@@ -220,7 +226,7 @@ func (l *leftovers) resolveConflict(ctx context.Context, has declared.Entry) {
 		err = l.remove(ctx, has)
 	}
 	if err != nil {
-		l.note(l.topic, "%s is from an earlier promotion, and differs from the source's, but it is kept: %v", has.Ref, err)
+		l.note(l.topic, "%s is left over from earlier use of this cluster, and differs from the source's, but it is kept: %v", has.Ref, err)
 	}
 }
 
@@ -238,12 +244,37 @@ func (l *leftovers) checkRecreatable(has declared.Entry, x *declared.Exchange) e
 	return nil
 }
 
+// mayAffectLiveQueue reports whether a definition in a scope that is in use may matter to a queue that is not a mirror.
+// Any route may, but a policy that sets no route matters only to the queues that it matches.
+func (l *leftovers) mayAffectLiveQueue(ctx context.Context, e declared.Entry) bool {
+	policy, isPolicy := e.Thing.(*declared.Policy)
+	if !isPolicy || policy.Pattern == nil {
+		return true
+	}
+	_, setsRoute := policy.Definition["alternate-exchange"]
+	names, err := pattern.Stored().Compile(*policy.Pattern)
+	if setsRoute || err != nil {
+		return true
+	}
+	return slices.ContainsFunc(l.local, func(other declared.Entry) bool {
+		at := l.selection.placementOf(other)
+		if at.scope != hostScope(policy.VirtualHost) || at.queue.Topic == "" || l.others[at.queue.Topic] {
+			return false
+		}
+		name := other.Name
+		if binding, isBinding := other.Thing.(*declared.Binding); isBinding {
+			name = binding.Queue
+		}
+		return names.MatchWithin(ctx, []byte(name))
+	})
+}
+
 // remove deletes a leftover, unless the target's own traffic may depend on it.
 func (l *leftovers) remove(ctx context.Context, e declared.Entry) error {
 	if l.stored[digestOf(e.ID())].Source != l.selection.source {
 		return errors.New("it came from a cluster with another id")
 	}
-	if scope := l.selection.placementOf(e).scope; l.inUse[scope] {
+	if scope := l.selection.placementOf(e).scope; l.inUse[scope] && l.mayAffectLiveQueue(ctx, e) {
 		return errors.New(scope.String() + " has queues that are in use here")
 	}
 	e.Absent = true

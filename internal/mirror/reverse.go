@@ -5,20 +5,36 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/setting"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Reversal lists what Reverse would replace.
 type Reversal struct {
-	Topics []Original `json:"topics"`
+	// Brokers holds the addresses of the cluster whose topics are deleted.
+	Brokers []string   `json:"brokers"`
+	Topics  []Original `json:"topics"`
+	// Kept lists the chosen topics of which the source has no promoted copy.
+	Kept []string `json:"kept"`
+	// InUse lists the signs that the cluster is still in use, which prevent the reversal.
+	InUse []string `json:"in_use"`
 	// Notes lists what the operator still has to decide.
 	Notes []string `json:"notes"`
+
+	// leftovers records the surviving definitions, so that the next promotion replaces them with the source's.
+	leftovers []mirrorwire.Applied
 }
 
 // Original is a topic of the target whose copy was promoted in the source.
@@ -26,7 +42,14 @@ type Original struct {
 	Topic string `json:"topic"`
 	// Uncopied lists the offsets that the copy never received.
 	Uncopied []OffsetRange `json:"uncopied"`
-	// Deleted is true once Reverse has deleted the topic.
+	// UncopiedOffsets is an upper bound on the number of records in Uncopied.
+	UncopiedOffsets int64 `json:"uncopied_offsets"`
+	// Unfinished counts the unfinished jobs of the topic's queues in the target.
+	Unfinished int64 `json:"unfinished_jobs"`
+	// Missing lists the topic's definitions that the source lacks, and Definitions holds their export.
+	Missing     []string          `json:"missing_definitions,omitempty"`
+	Definitions apply.Definitions `json:"-"`
+	// Deleted is true once this reversal or an interrupted one has deleted the topic.
 	Deleted bool `json:"deleted"`
 
 	id mirrorwire.ID
@@ -41,12 +64,27 @@ type OffsetRange struct {
 	To        int64 `json:"to"`
 }
 
-// UncopiedOffsets returns an upper bound on the number of records that the copy never received.
-func (o *Original) UncopiedOffsets() (n int64) {
-	for _, r := range o.Uncopied {
-		n += r.To - r.From
+// NeedsSaving reports whether deleting the topic would lose records or definitions.
+func (o *Original) NeedsSaving() bool { return len(o.Uncopied)+len(o.Missing) > 0 }
+
+// original returns a planned topic, or nil.
+func (r *Reversal) original(topic string) *Original {
+	for i := range r.Topics {
+		if r.Topics[i].Topic == topic {
+			return &r.Topics[i]
+		}
 	}
-	return n
+	return nil
+}
+
+// CheckUnused returns an error if the target may be in use. The topics alone cannot show that, because a rehearsal
+// leaves the same promoted copies as a failover.
+func (r *Reversal) CheckUnused() error {
+	if len(r.InUse) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the cluster at %s may be in use, so its topics are not deleted: %s. Only if your applications have left it, stop its workers and run: fanfold cluster hold",
+		strings.Join(r.Brokers, ","), strings.Join(r.InUse, "; "))
 }
 
 // PlanReversal finds the chosen topics of the target that promoted copies in the source have superseded. It changes
@@ -57,38 +95,105 @@ func (m *Mirror) PlanReversal(ctx context.Context) (*Reversal, error) {
 	}
 	theirs, sourceErr := m.source.mirrorsByName(ctx)
 	ours, targetErr := m.target.mirrorsByName(ctx)
-	if err := cmp.Or(sourceErr, targetErr); err != nil {
+	m.source.names = nil // the plan may include topics that were not named
+	m.target.names = nil
+	if err := cmp.Or(sourceErr, targetErr, m.source.refresh(ctx), m.target.refresh(ctx)); err != nil {
 		return nil, err
 	}
 	target := m.target.layout.Load()
-	r := &Reversal{Topics: []Original{}, Notes: []string{}}
-	var kept, restored []string
+	// A promoted copy without an original is the result of an interrupted reversal.
+	maps.DeleteFunc(theirs, func(name string, copied *mirrorwire.Mirror) bool {
+		t := target.topics[name]
+		return !copied.Promoted() || t != nil && !supersedes(copied, t.id, ours[name])
+	})
+	r := &Reversal{Topics: []Original{}, Kept: []string{}, InUse: []string{}, Notes: []string{}}
+	r.Brokers, _ = m.target.OptValue(kgo.SeedBrokers).([]string)
 	for _, name := range m.chosen(target) {
-		switch own, copied := ours[name], theirs[name]; {
-		case own != nil && !own.Promoted(): // it is a mirror already
-		case !supersedes(copied, target.topics[name].id, own):
-			kept = append(kept, name)
-		default:
-			o, err := m.planOriginal(ctx, copied)
-			if err != nil {
-				return nil, fmt.Errorf("topic %s: %w; nothing was changed, so try again or skip the topic with --exclude", name, err)
-			}
-			r.Topics = append(r.Topics, o)
-			if copied.Source.Cluster != target.id {
-				restored = append(restored, name)
+		if own := ours[name]; theirs[name] == nil && (own == nil || own.Promoted()) {
+			r.Kept = append(r.Kept, name)
+		}
+	}
+	names, err := m.chosenCopies(ctx, theirs)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		o, err := m.planOriginal(ctx, theirs[name])
+		if err != nil {
+			return nil, fmt.Errorf("topic %s: %w; nothing was changed, so try again or skip the topic with --exclude", name, err)
+		}
+		r.Topics = append(r.Topics, o)
+	}
+	if len(r.Topics) == 0 {
+		return r, nil
+	}
+	if err := m.planDefinitions(ctx, r, len(r.Topics) == len(theirs)); err != nil {
+		return nil, fmt.Errorf("nothing was changed, because the definitions of the clusters cannot be compared: %w", err)
+	}
+	return r, m.findUse(ctx, r)
+}
+
+// chosenCopies returns the names of the chosen copies, and of the dead-letter and results topics that only they use.
+func (m *Mirror) chosenCopies(ctx context.Context, copies map[string]*mirrorwire.Mirror) ([]string, error) {
+	queues, err := m.source.findQueues(ctx, queuewire.Details{Configs: true})
+	if err != nil {
+		return nil, err
+	}
+	usedByChosen := map[string]bool{}
+	usedByOthers := map[string]bool{}
+	for i := range queues {
+		q := &queues[i]
+		for _, used := range []string{q.AllConfigs.OwnDeadTopic(), setting.ResultsTopic(q.Topic, q.Group)} {
+			if m.cfg.Topics.Has(q.Topic) {
+				usedByChosen[used] = true
+			} else if copies[q.Topic] != nil {
+				usedByOthers[used] = true
 			}
 		}
 	}
-	if len(kept) > 0 {
-		r.Notes = append(r.Notes, "these topics are kept with their pushes and schedules, because the source has no promoted copy of them: "+SomeOf(kept))
+	allowed := Choice{Exclude: m.cfg.Topics.Exclude}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(copies)), func(name string) bool {
+		isImplied := usedByChosen[name] && !usedByOthers[name] && allowed.Has(name)
+		return !isImplied && !m.cfg.Topics.Has(name)
+	}), nil
+}
+
+func (c *cluster) findQueues(ctx context.Context, details queuewire.Details) ([]admin.QueueState, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
+	defer cancel()
+	queues, err := admin.FindQueues(ctx, c.Client, queuewire.List{Details: details})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", c.title, err)
 	}
-	if len(restored) > 0 {
-		r.Notes = append(r.Notes, "this cluster was restored, so any records that it has accepted since then may reuse copied offsets, and are not saved: "+SomeOf(restored))
+	return queues, nil
+}
+
+// findUse fills in InUse, and counts the unfinished jobs.
+func (m *Mirror) findUse(ctx context.Context, r *Reversal) error {
+	queues, err := m.target.findQueues(ctx, queuewire.Details{Counts: true, State: true, Workers: true})
+	if err != nil {
+		return err
 	}
-	if len(r.Topics) > 0 {
-		r.Notes = append(r.Notes, m.divergedDefinitions(ctx)...)
+	if !m.target.isOnHold(ctx) {
+		r.InUse = append(r.InUse, "it is not on hold")
 	}
-	return r, nil
+	var busy []string
+	for i := range queues {
+		q := &queues[i]
+		o := r.original(q.Topic)
+		if o == nil {
+			continue
+		}
+		o.Unfinished += q.Unfinished()
+		servedByBrokers := q.Push != nil || strings.HasPrefix(q.Topic, catalog.TopicPrefix(catalog.SNSHost))
+		if !servedByBrokers && (q.NumWorkers > 0 || q.State == "Stable") {
+			busy = append(busy, q.Topic)
+		}
+	}
+	if len(busy) > 0 {
+		r.InUse = append(r.InUse, "it has workers on "+SomeOf(busy)+" (a worker may count for a minute after its last call)")
+	}
+	return nil
 }
 
 func (c *cluster) mirrorsByName(ctx context.Context) (map[string]*mirrorwire.Mirror, error) {
@@ -103,10 +208,10 @@ func (c *cluster) mirrorsByName(ctx context.Context) (map[string]*mirrorwire.Mir
 	return byName, nil
 }
 
-// supersedes reports whether a source topic is the promoted copy of the target's topic with the given id. copied and
-// own are the mirror states of the two topics, or nil.
+// supersedes reports whether a promoted source topic is the copy of the target's topic with the given id. copied and
+// own are the mirror states of the two topics, and own may be nil.
 func supersedes(copied *mirrorwire.Mirror, id mirrorwire.ID, own *mirrorwire.Mirror) bool {
-	if copied == nil || !copied.Promoted() || copied.Source.Topic != id {
+	if copied.Source.Topic != id || own != nil && !own.Promoted() {
 		return false
 	}
 	// An empty topic keeps its id when it is mirrored back. Each topic is then a promoted copy of the other, and the
@@ -117,6 +222,9 @@ func supersedes(copied *mirrorwire.Mirror, id mirrorwire.ID, own *mirrorwire.Mir
 
 func (m *Mirror) planOriginal(ctx context.Context, copied *mirrorwire.Mirror) (Original, error) {
 	name := copied.Topic
+	if m.target.layout.Load().topics[name] == nil {
+		return Original{Topic: name, Uncopied: []OffsetRange{}, Deleted: true}, nil
+	}
 	starts := m.target.offsets(ctx, logStart, []string{name})[name]
 	ends := m.target.offsets(ctx, highWatermark, []string{name})[name]
 	stable := m.target.offsets(ctx, stableEnd, []string{name})[name]
@@ -124,14 +232,23 @@ func (m *Mirror) planOriginal(ctx context.Context, copied *mirrorwire.Mirror) (O
 		return Original{}, err
 	}
 	o := Original{Topic: name, Uncopied: []OffsetRange{}, id: copied.Source.Topic, ends: ends.at}
+	firsts := make([]int64, len(ends.at))
 	for number, end := range ends.at {
 		if stable.of(number) < end {
 			return Original{}, fmt.Errorf("partition %d has an open transaction, which hides later records until it ends or times out", number)
 		}
-		if from := max(starts.of(number), topicOffsets{at: copied.PromotedAt}.of(number)); from < end {
+		start := starts.of(number)
+		copiedEnd := min(end, max(start, topicOffsets{at: copied.PromotedAt}.of(number)))
+		from, err := m.firstRewritten(ctx, copied, int32(number), start, copiedEnd)
+		if err != nil {
+			return Original{}, fmt.Errorf("compare partition %d: %w", number, err)
+		}
+		firsts[number] = from
+		if from < end {
 			o.Uncopied = append(o.Uncopied, OffsetRange{Partition: int32(number), From: from, To: end})
 		}
 	}
+	o.UncopiedOffsets = m.target.countBetween(ctx, name, firsts, ends.at)
 	return o, nil
 }
 
@@ -145,13 +262,22 @@ func (m *Mirror) checkReadable(ctx context.Context, name string) error {
 	return err
 }
 
-// Reverse replaces the planned topics with empty mirrors of the source. It first calls save for each topic that has
-// uncopied records, and keeps the topic if that fails. One topic's failure does not stop the others. Reverse may be
+// Reverse replaces the planned topics with empty mirrors of the source. It first calls save for each topic that
+// needs saving, and keeps the topic if that fails. One topic's failure does not stop the others. Reverse may be
 // repeated with a new plan.
 func (m *Mirror) Reverse(ctx context.Context, r *Reversal, save func(*Original) error) error {
+	if err := r.CheckUnused(); err != nil {
+		return err
+	}
+	if err := m.target.storeApplied(ctx, r.leftovers); err != nil {
+		return fmt.Errorf("no topic was replaced, because the definitions cannot be marked as replaceable: %w", err)
+	}
 	var errs []error
 	var deleted []string
 	for i := range r.Topics {
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w; run the command again to finish", admin.ErrInterrupted)
+		}
 		o := &r.Topics[i]
 		if err := m.deleteOriginal(ctx, o, save); err != nil {
 			errs = append(errs, fmt.Errorf("topic %s is not replaced: %w", o.Topic, err))
@@ -167,9 +293,12 @@ func (m *Mirror) Reverse(ctx context.Context, r *Reversal, save func(*Original) 
 }
 
 func (m *Mirror) deleteOriginal(ctx context.Context, o *Original, save func(*Original) error) error {
-	if len(o.Uncopied) > 0 {
+	if o.Deleted {
+		return nil
+	}
+	if o.NeedsSaving() {
 		if err := save(o); err != nil {
-			return fmt.Errorf("save its uncopied records: %w", err)
+			return fmt.Errorf("save what the source lacks: %w", err)
 		}
 	}
 	if err := m.target.refresh(ctx); err != nil { // leaders may have moved, and partitions may have been added
@@ -210,7 +339,7 @@ func (m *Mirror) createMirrors(ctx context.Context, names []string) error {
 			return nil
 		}
 		if !wait.For(ctx, roundPause) {
-			return fmt.Errorf("some deleted topics are not mirrors yet, and fanfold mirror run will try to create them: %w", err)
+			return fmt.Errorf("some deleted topics are not mirrors yet, so run the command again: %w", err)
 		}
 	}
 }

@@ -1,44 +1,92 @@
 package mirror
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
 )
 
-// divergedDefinitions returns a note for each policy, exchange and SNS topic of the target that the source has changed
-// or lacks. These definitions belong to no topic, so they survive a reversal, and may override the source's values at
-// the next promotion. Only the operator knows whether a difference is intended.
-func (m *Mirror) divergedDefinitions(ctx context.Context) (notes []string) {
-	const notCompared = "the policies, exchanges and SNS topics of the two clusters were not compared: "
-	for _, c := range []*cluster{m.source, m.target} {
-		if may, err := admin.MayOnCluster(ctx, c.Client, kmsg.ACLOperationDescribe); err == nil && !may {
-			return []string{notCompared + "that needs the permission to describe " + c.title}
-		}
+// planDefinitions finds the definitions that a reversal would lose, and those that survive it. last is true if the
+// reversal leaves no superseded topic behind.
+func (m *Mirror) planDefinitions(ctx context.Context, r *Reversal, last bool) error {
+	ours, err := apply.ExportDefinitions(ctx, m.target.Client)
+	if err != nil {
+		return fmt.Errorf("export %s: %w", m.target.title, err)
 	}
 	theirs, sourceErr := m.source.export(ctx)
-	ours, targetErr := m.target.export(ctx)
+	features, targetErr := m.target.features(ctx)
 	if err := cmp.Or(sourceErr, targetErr); err != nil {
-		return []string{notCompared + err.Error()}
+		return err
 	}
-	inSource := map[string][]byte{}
-	for _, e := range theirs.File.Entries() {
-		inSource[e.ID()], _ = json.Marshal(e.Thing) // the entry was decoded from JSON
+	replaced := map[string]bool{}
+	for i := range r.Topics {
+		replaced[r.Topics[i].Topic] = true
 	}
-	for _, e := range ours.File.Entries() {
-		switch e.Thing.(type) {
-		case *declared.Policy, *declared.Exchange, *declared.SNSTopic:
-			if own, _ := json.Marshal(e.Thing); !bytes.Equal(own, inSource[e.ID()]) {
-				notes = append(notes, fmt.Sprintf("%s is different or missing in the source; unless that is intended, delete it in this cluster before you promote", e.Ref))
-			}
+	s := &selection{promoted: replaced, mirrors: replaced}
+	r.findMissing(s, ours, theirs)
+	if !features.KeepsApplied {
+		r.Notes = append(r.Notes, "this cluster's policies, exchanges and SNS resources will take precedence over the source's, unless you finish its upgrade first")
+		return nil
+	}
+	entries := ours.File.Entries()
+	scopes := s.scopes(entries)
+	s.last = last // a scope without a replaced queue counts only if the source has it
+	maps.Copy(scopes, s.scopes(theirs.File.Entries()))
+	for _, e := range entries {
+		if outlivesTopics(e) && scopes[s.placementOf(e).scope] {
+			r.leftovers = append(r.leftovers, recordOf(e, m.source.layout.Load().id))
 		}
 	}
-	return notes
+	return nil
+}
+
+// findMissing gives each topic the definitions that are deleted with it, and that the source lacks.
+func (r *Reversal) findMissing(s *selection, ours, theirs *apply.Definitions) {
+	atSource := entriesByID(theirs.File.Entries())
+	// A comment stands for something that an export leaves out, such as a push URL with a secret.
+	leftOut := map[string][]declared.Comment{}
+	for _, comment := range ours.Comments {
+		if !comment.Says(declared.IsPaused) && !slices.Contains(theirs.Comments, comment) {
+			leftOut[comment.Entry] = append(leftOut[comment.Entry], comment)
+		}
+	}
+	for _, e := range ours.File.Entries() {
+		o := r.original(s.placementOf(e).queue.Topic)
+		if o == nil || outlivesTopics(e) {
+			continue
+		}
+		comments := leftOut[e.ID()]
+		switch other, exists := atSource[e.ID()]; {
+		case !exists:
+			o.Missing = append(o.Missing, e.String())
+		case pushOf(e) != "" && pushOf(e) != pushOf(other):
+			o.Missing = append(o.Missing, "the push URL of "+e.String())
+		case len(comments) > 0:
+			o.Missing = append(o.Missing, "a part of "+e.String())
+		default:
+			continue
+		}
+		o.Definitions.File.Add(e.Thing)
+		o.Definitions.Comments = append(o.Definitions.Comments, comments...)
+		for _, comment := range comments {
+			r.Notes = append(r.Notes, "this cannot be saved: "+comment.Text)
+		}
+	}
+}
+
+func pushOf(e declared.Entry) string {
+	if q, isQueue := e.Thing.(*declared.Queue); isQueue {
+		return q.Push
+	}
+	return ""
+}
+
+func recordOf(e declared.Entry, source string) mirrorwire.Applied {
+	return mirrorwire.Applied{Entry: digestOf(e.ID()), Source: source, Digests: []string{digestOf(e.Thing)}}
 }

@@ -143,7 +143,7 @@ func (m *Mirror) follow(ctx context.Context, dryRun bool) error {
 	outdated := m.checkRestored(f) != nil
 	var changes []mirrorwire.Follow
 	copies := m.copiesAtSource(ctx, f, names)
-	m.stopReversed(ctx, f, source)
+	m.stopReversed(f, source)
 	f.lifetimes = m.askLifetimes(ctx, source, f, names)
 	if !dryRun {
 		m.removeTemporary(ctx, f)
@@ -284,7 +284,7 @@ func (m *Mirror) send(ctx context.Context, f *topicSet, changes []mirrorwire.Fol
 		state := &a.Mirrors[i]
 		switch {
 		case state.Failure != nil:
-			f.refuse(state.Topic, m.explainOriginal(ctx, &changes[i], state.Failure))
+			f.refuse(state.Topic, m.explainOriginal(&changes[i], state.Failure))
 		case !state.Source.Is(changes[i].Source):
 			f.refuse(state.Topic, errors.New("it was promoted here as a copy of another topic: delete it here, or leave it out"))
 		default:

@@ -41,7 +41,7 @@ func testEveryOperationHasARow(t *testing.T, program string) {
 			}
 		}
 	}
-	check("commandRows", slices.Concat(commandRows, clusterRows, tieredClusterRows, mirrorRows), verbs(t, program))
+	check("commandRows", slices.Concat(commandRows, clusterRows, tieredClusterRows, mirrorRows, reverseRows), verbs(t, program))
 	check("libraryRows", libraryRows, declared(t, "client", `func \(\w+ (?:\*Client|\*Receiver|\*Message|Jobs|Schedules)\) ([A-Z]\w*)`))
 	check("httpRows", httpRows, apiRoutes(t))
 	check("httpRows", httpRows, declared(t, "internal/web", `mux\.Handle\w*\("(\w+ /[^"]*)"`))

@@ -41,6 +41,16 @@ var (
 	notAuthorized = "TOPIC_AUTHORIZATION_FAILED"
 )
 
+// reverseRows put the cluster on hold, so they run alone.
+var reverseRows = []row{
+	{"mirror reverse (unreleased)", toMirror + "; alter cluster", all(
+		startSource, atSource(readerAtSource, command("acl add mirror describe cluster")), failedOver), steps{
+		command("cluster hold"), spread,
+		command("mirror reverse @ --yes --save-to {folder}"+from, "uncopied records of @", "Replaced 1 topic"),
+		command("cluster resume"), spread, command("mirror status @", `@ +{source} +1 `),
+	}},
+}
+
 var mirrorRows = []row{
 	{"mirror check, mirror run, mirror promote", toMirror, source, steps{
 		command("mirror check"+from, "@", "dlq.@"), topicGone("@"),
@@ -53,10 +63,6 @@ var mirrorRows = []row{
 		whileMirroring(copied, soon(command("export --source-of @", "@-tick")), spread,
 			command("mirror promote @ --quiet-for 100ms"+from, "@ is promoted", "!not applied")),
 		spread, asAdmin(command("schedule list", "@-tick")),
-	}},
-	{"mirror reverse (unreleased)", toMirror, all(startSource, atSource(readerAtSource), failedOver), steps{
-		command("mirror reverse @ --yes --save-to {folder}"+from, "uncopied records of @", "Replaced 1 topic"),
-		spread, command("mirror status @", `@ +{source} +1 `),
 	}},
 	{"mirror status", "describe topic @; describe group @; describe group @-g", source, steps{
 		asAdminMirroring(copied, spread, command("mirror status", `@ +{source} +1 `, `@-g +@ +ready`, "!dlq.@")),

@@ -72,6 +72,7 @@ func TestProduction(t *testing.T) {
 		cl.run(t, tieredClusterRows, clients{alone: true})
 	})
 	t.Run("mirror", func(t *testing.T) { cl.run(t, mirrorRows, clients{}) })
+	t.Run("reverse", func(t *testing.T) { cl.run(t, reverseRows, clients{alone: true}) })
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
 	t.Run("released", func(t *testing.T) {
 		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go")

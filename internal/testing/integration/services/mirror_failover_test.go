@@ -289,14 +289,12 @@ func TestGoingBackReportsWhatIsNotCopied(t *testing.T) {
 		must(t, write(r.source.Client, t, "orders", 1, "a", "b"))
 		r.failOver()
 		back := &mirrorRig{t: t, source: r.target, target: r.source}
-		back.wantRefusal("no offsets beyond")
-		must(t, write(r.source.Client, t, "orders", 1, "c", "d", "e"))
-		back.wantRefusal("up to 3 records that the source never got; to save them first, run in this cluster: fanfold consume orders -p 1 --from 2 -e -o json")
+		back.wantRefusal("fanfold mirror reverse")
 
 		r.failBack("orders")
 		r.wantRefusal("is not being copied")
 		must(t, write(r.target.Connect(), t, "orders", 0, "forgotten"))
-		r.wantRefusal("up to 1 record that the source never got")
+		r.wantRefusal("fanfold mirror reverse")
 		r.run(r.config())
 		r.awaitText("orders", "is not being copied")
 		_, err := r.target.Client.Admin.DeleteTopics(t.Context(), "orders")

@@ -87,6 +87,7 @@ func TestSecondPromotionKeepsWhatTheStandbyNeeds(t *testing.T) {
 			after: "policies: [{name: dropped, pattern: ^other, definition: {message-ttl: 7777}}]", note: "!dropped", kept: "7777",
 		},
 		"own binding": {after: "bindings: [{source: events, exchange: copies, routing_key: mine}]", note: "would delete the binding", kept: "mine"},
+		"other queue": {after: "amqp_queues: [{name: smoke}]", note: "dropped is removed", kept: "smoke"},
 		"own queue":   {after: "amqp_queues: [{name: workshop}]", note: "in use here", kept: "dropped"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,12 +5,15 @@ package services_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/mirror"
 )
 
@@ -18,23 +21,25 @@ func (r *mirrorRig) swapped() *mirrorRig {
 	return &mirrorRig{t: r.t, source: r.target, target: r.source}
 }
 
-func (r *mirrorRig) planReversal() (*mirror.Mirror, *mirror.Reversal, error) {
-	m, err := mirror.New(r.t.Context(), r.config())
+func (r *mirrorRig) planReversal(topics ...string) (*mirror.Mirror, *mirror.Reversal, error) {
+	must(r.t, backup.Hold(r.t.Context(), r.target.Client))
+	r.target.Pass(time.Second)
+	m, err := mirror.New(r.t.Context(), r.config(topics...))
 	must(r.t, err)
 	plan, err := m.PlanReversal(r.t.Context())
 	return m, plan, err
 }
 
 // reverse returns the replaced topics with their uncopied offsets, and the notes.
-func (r *mirrorRig) reverse() (text string) {
+func (r *mirrorRig) reverse(topics ...string) (text string) {
 	r.t.Helper()
-	m, plan, err := r.planReversal()
+	m, plan, err := r.planReversal(topics...)
 	must(r.t, err)
 	must(r.t, m.Reverse(r.t.Context(), plan, func(*mirror.Original) error { return nil }))
 	for _, o := range plan.Topics {
-		text += fmt.Sprintln("replaced", o.Topic, o.Uncopied)
+		text += fmt.Sprintln("replaced", o.Topic, o.Uncopied, o.Missing)
 	}
-	return text + strings.Join(plan.Notes, "\n")
+	return text + fmt.Sprintln("kept", plan.Kept) + strings.Join(plan.Notes, "\n")
 }
 
 func TestReverseReplacesOnlySupersededTopics(t *testing.T) {
@@ -50,7 +55,7 @@ func TestReverseReplacesOnlySupersededTopics(t *testing.T) {
 		r.target.CreateTopic("unrelated", 1)
 
 		wantParts(t, r.reverse(), "!replaced") // the clusters are mixed up
-		wantParts(t, back.reverse(), "replaced orders [{1 1 3}]", "no promoted copy of them: unrelated")
+		wantParts(t, back.reverse(), "replaced orders [{1 1 3}]", "kept [unrelated]")
 		wantParts(t, back.reverse(), "!replaced")
 		if write(r.source.Connect(), t, "orders", 0, "forgotten") == nil {
 			t.Error("the replaced topic accepts a producer")
@@ -107,16 +112,54 @@ func TestReverseRefusesWhatItCannotRead(t *testing.T) {
 	})
 }
 
-func TestReverseReportsChangedDefinitions(t *testing.T) {
+func TestReverseLetsTheSourcesDefinitionsWin(t *testing.T) {
 	withStandby(t, func(t *testing.T, r *mirrorRig) {
-		declareIn(r.source, standbyFile)
+		declareIn(r.source, rehearsedRoutes)
 		r.failOver()
-		declareIn(r.target, "policies: [{name: short, vhost: prod, pattern: ^audit, definition: {max-length: 900}}]")
-		text := r.swapped().reverse()
-		if strings.Count(text, "is different or missing") != 1 || !strings.Contains(text, "short") {
-			t.Errorf("want a note about the policy only:\n%s", text)
+		back := r.swapped()
+		back.reverse()
+		back.changeRoutes()
+		back.copyAll()
+		wantParts(t, back.promoteAlone(false, "*"), "dropped is removed", "!not applied", "!precedence")
+		if got, want := definitionsIn(r.source), definitionsIn(r.target); got != want {
+			t.Errorf("the first cluster has\n%s\nwant\n%s", got, want)
 		}
-		r.swapped().copyAll()
-		wantParts(t, r.swapped().promoteAlone(false, "*"), "!not applied")
+	})
+}
+
+func TestReverseKeepsAQueueWithWorkers(t *testing.T) {
+	withStandby(t, func(t *testing.T, r *mirrorRig) {
+		declareIn(r.source, "queues: [{name: busy}]")
+		must(t, write(r.source.Connect(), t, "busy", 0, "job"))
+		r.failOver()
+		r.source.Call(http.MethodPost, "queues/busy/take", "")
+		m, plan, err := r.swapped().planReversal()
+		must(t, err)
+		wantError(t, m.Reverse(t.Context(), plan, nil), "workers on busy")
+		if got := plan.Topics[0].Unfinished; got != 1 {
+			t.Errorf("%d jobs are unfinished, want 1", got)
+		}
+	})
+}
+
+func TestReverseOfOneQueue(t *testing.T) {
+	withStandby(t, func(t *testing.T, r *mirrorRig) {
+		declareIn(r.source, "queues: [{name: jobs, keep_results: 1h}, {name: other}]")
+		r.failOver()
+		declareIn(r.source, "queues: [{name: jobs, group: audit}]")
+		wantParts(t, r.swapped().reverse("jobs"), "replaced dlq.jobs", "replaced results.jobs", "audit", "!other")
+	})
+}
+
+func TestReverseFinishesAfterAnInterruption(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		r.source.CreateTopic("orders", 1)
+		r.failOver()
+		_, err := r.source.Client.Admin.DeleteTopic(t.Context(), "orders")
+		must(t, err)
+		r.swapped().reverse()
+		if got := r.swapped().status().Topics; len(got) != 1 {
+			t.Errorf("the mirrors are %+v", got)
+		}
 	})
 }

@@ -287,7 +287,7 @@ func (p *promotion) checkWorkers(ctx context.Context, topic string) error {
 	for i := range queues {
 		q := &queues[i]
 		switch {
-		case (ofSNS || q.Push != nil) && (q.Paused || p.source.isOnHold(ctx)):
+		case (ofSNS || q.Push != nil) && (q.Paused || p.source.holdsPushes(ctx)):
 			if !p.Force && (q.Locked == nil || *q.Locked > 0) {
 				return errOpenRequests
 			}

@@ -20,7 +20,7 @@ const (
 	maxGoneJobs = maxOpenRequests
 )
 
-// goneState records that a queue's endpoint has responded with 410 Gone, or with 401 while the secret
+// goneState records that a queue's endpoint has responded with 410 Gone, or with another 4xx code while the secret
 // was unproven. It is stored in the metadata, so it survives a change of leader.
 type goneState struct {
 	// PausedAt is when the queue was paused, or zero if it has been resumed since.
@@ -74,7 +74,7 @@ func (e *endpoint) pauseFor(ctx context.Context, j *queueapi.Job, status int) (p
 		return false, true, nil
 	}
 	wasPaused := e.Queues.Config(e.Queue).Paused
-	// proveSecret ends a pause that a 401 has caused, so an operator's pause must not be recorded as one.
+	// proveSecret ends a pause that an unproven secret has caused, so an operator's pause must not be recorded as one.
 	if status != http.StatusGone && (wasPaused || !e.hasUnprovenSecret()) {
 		return false, false, nil
 	}

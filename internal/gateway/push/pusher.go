@@ -294,10 +294,10 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 	case got.Status == http.StatusGone && result.Kind == flow.Refused:
 		result.Kind = p.pauseAfter(ctx, e, j, &t, got.Status)
 	case suspectsSecret:
-		// Only the success of another job can show that this job is at fault, so the flow keeps probing, and counts
-		// no attempt. A pause would prevent that success, so it is reserved for the status that blames the credentials.
+		// Only the success of another job can show that this job is at fault, so no attempt is counted.
+		// A job that had already failed in the source says nothing about the secret, and must not pause the others.
 		result.Kind = flow.Throttled
-		if got.Status == http.StatusUnauthorized {
+		if got.Status < http.StatusInternalServerError && j.Attempt() == 1 {
 			p.pauseAfter(ctx, e, j, &t, got.Status)
 		}
 	}

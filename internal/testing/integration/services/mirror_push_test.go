@@ -141,15 +141,20 @@ func TestPromotedPushWorksWithoutVerification(t *testing.T) {
 	})
 }
 
-func TestInvalidJobsDoNotBlockAPromotedQueue(t *testing.T) {
+func TestJobsThatFailedInTheSourceDoNotBlockAPromotedQueue(t *testing.T) {
 	withMirrors(t, 1, func(_ *testing.T, r *mirrorRig) {
 		createHooks(r.source)
+		r.source.Call(http.MethodPut, "queues/hooks", `{"max_deliveries":2,"backoff":"1h","max_backoff":"1h"}`)
+		before := serveHooks(r.source, false)
+		before.send("invalid", 20)
+		before.want("accepted=0 dead=0 paused=false")
 		h := serveHooks(r.target, false)
 		r.failOver()
-		h.send("invalid", 20)
+		h.Call(http.MethodPost, "queues/hooks/retry-now", "")
 		h.want("accepted=0 dead=0 paused=false")
 		h.send("job", 5)
 		h.Pass(time.Minute)
+		h.Call(http.MethodPost, "queues/hooks/retry-now", "")
 		h.want("accepted=5 dead=20 paused=false")
 	})
 }
@@ -174,7 +179,7 @@ func TestOnlyJobSurvivesAWrongPushSecret(t *testing.T) {
 				h.refusal.Store(status)
 				r.failOver()
 				h.send("job", 1)
-				h.want(fmt.Sprint("accepted=0 dead=0 paused=", status == 401))
+				h.want(fmt.Sprint("accepted=0 dead=0 paused=", status < 500))
 				h.resume()
 				wantParts(t, h.want("accepted=0 dead=0 paused=false").Push.Problem, "--push-secret-file")
 				h.setSecret(hookSecret)
@@ -200,6 +205,7 @@ func TestPushSecretIsUnprovenAgainAfterASecondFailover(t *testing.T) {
 		r.reverse()
 		r.failOver()
 		h.setSecret(otherHookSecret)
+		h.endHold()
 		h.send("job", 1)
 		h.want("accepted=1 dead=0 paused=true")
 	})

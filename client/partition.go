@@ -260,13 +260,13 @@ func (d *delivery) wait(ctx context.Context, m *incoming) error {
 // offset returns that of a message of the delivery.
 func (d *delivery) offset(i int) int64 { return d.states[i].at }
 
-// collect appends the verdicts that were not sent yet. The caller holds the partition's mutex.
-func (d *delivery) collect(out []answer) []answer {
+// collect appends the verdicts that were not sent yet, until the request is full. The caller holds the partition's mutex.
+func (d *delivery) collect(out []answer, load *requestLoad) []answer {
 	out = append(out, d.gaps...)
 	d.gaps = nil
 	mine := len(out)
 	leading := true
-	for i := d.next; i < len(d.messages); i++ {
+	for i := d.next; i < len(d.messages) && !load.full(); i++ {
 		m := &d.states[i]
 		state := m.state.Load()
 		if state == decided {
@@ -275,6 +275,7 @@ func (d *delivery) collect(out []answer) []answer {
 			if n := len(out); n > mine && out[n-1].last+1 == m.at && out[n-1].verdict == said {
 				out[n-1].last, out[n-1].hi = m.at, i+1
 			} else {
+				load.add(&said)
 				out = append(out, answer{verdict: said, first: m.at, last: m.at, from: d, lo: i, hi: i + 1})
 			}
 		}
@@ -312,23 +313,27 @@ func (d *delivery) renew(out []answer, now time.Time, lock time.Duration) []answ
 
 // gather returns what is to be said about messages now, in the order of their offsets. next is
 // when the next lock has to be extended; zero: none.
-func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, next time.Time) {
+func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad) (out []answer, next time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for len(p.mu.apart) > 0 {
+	for len(p.mu.apart) > 0 && !load.full() {
 		out, p.mu.apart = stillTrue(p.mu.apart[0]), p.mu.apart[1:]
 		if len(out) > 0 {
-			return p.withinRequestSize(out), now
+			for i := range out {
+				load.add(&out[i].verdict)
+			}
+			return out, now
 		}
 	}
-	for _, d := range p.mu.dirty {
+	p.mu.dirty = slices.DeleteFunc(p.mu.dirty, func(d *delivery) bool {
 		d.listed.Store(0)
 		if !d.dropped {
-			out = d.collect(out)
+			out = d.collect(out, load)
 		}
-	}
-	clear(p.mu.dirty)
-	p.mu.dirty, p.mu.told = p.mu.dirty[:0], false
+		// If the request is full, the delivery stays in the list, unless report is about to add it again.
+		return !load.full() || d.listed.Swap(1) == 1
+	})
+	p.mu.told = false
 	for _, e := range p.mu.extends {
 		out = e.answer(out, lock)
 	}
@@ -347,11 +352,7 @@ func (p *partition) gather(now time.Time, lock time.Duration) (out []answer, nex
 			next = d.renewAt
 		}
 	}
-	out = p.withinRequestSize(p.sorted(out))
-	if len(p.mu.apart) > 0 {
-		next = now
-	}
-	return out, next
+	return p.sorted(out), next
 }
 
 // stillTrue leaves out extensions of locks whose messages were decided since, and answers

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -115,22 +116,15 @@ func (r *pendingResult) report() *queuewire.ResultReport {
 	return &report
 }
 
-// resultBytesPerRequest keeps a request far below the brokers' size limit, however many jobs have finished meanwhile.
-const resultBytesPerRequest = 1 << 20
+// largeResultBytes is the size of a value from which its worker waits for the ack before it starts another job.
+const largeResultBytes = 16 << 10
 
-// withinRequestSize returns the answers that fit into one request, and leaves the others for the next. The caller holds mu.
-func (p *partition) withinRequestSize(all []answer) []answer {
-	size := 0
-	for i := range all {
-		if r := all[i].result; r != nil {
-			size += len(r.Value)
-		}
-		if size > resultBytesPerRequest {
-			p.mu.apart = append(p.mu.apart, all[i:])
-			return all[:i:i]
-		}
+// awaitLargeResult keeps fast handlers from producing results faster than the broker stores them. These would fill
+// the memory, and their jobs' locks would expire.
+func (m *Message) awaitLargeResult(ctx context.Context) {
+	if r := m.in.result; r.hasValue() && len(r.value.Load().Value) >= largeResultBytes {
+		_ = m.Wait(ctx) // the partition logs a lost ack
 	}
-	return all
 }
 
 // Result is the record of a job's success.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -119,6 +120,32 @@ func TestSkippedRepeatRecordsNoResult(t *testing.T) {
 		must(t, err)
 		if _, err := c.Jobs("").Wait(t.Context(), name); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", name, err, want)
+		}
+	}
+}
+
+// All of these acks are due at once, and have more tagged fields than a broker accepts in one request.
+func TestManyResultsAtOnce(t *testing.T) {
+	const count = 12_000
+	c := fanfoldtest.Start(t).Client()
+	must(t, c.CreateQueue(t.Context(), "q", client.QueueOptions{KeepResults: time.Hour, Partitions: 1, Visibility: time.Hour}))
+	publish(t, c, "q", numbered(count)...)
+	seen := newTally()
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeBatch(ctx, "q", func(_ context.Context, batch []*client.Message) client.Failed {
+			for _, m := range batch {
+				m.SetResult(m.Offset)
+				seen.add(m)
+			}
+			return nil
+		}, client.Options{Concurrency: 1, BatchSize: count, BatchWait: 5 * time.Second})
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	for offset := count - 1; offset >= 0; offset -= 499 {
+		r, err := c.Jobs("").Wait(ctx, fmt.Sprint("q:0:", offset))
+		if err != nil || string(r.Value) != fmt.Sprint(offset) || seen.repeated() > 0 {
+			t.Fatalf("job %d has the result %+v, %v, after %d repeats", offset, r, err, seen.repeated())
 		}
 	}
 }

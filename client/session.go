@@ -43,6 +43,8 @@ var retries = wait.Backoff{First: 20 * time.Millisecond, Max: 2 * time.Second}
 // and one that stops leaves them to this member. The next session says again what got no answer,
 // and so finds out.
 type session struct {
+	load requestLoad // of the last request with acknowledgements
+
 	member *member
 	node   int32
 
@@ -196,6 +198,8 @@ func (s *session) step(now time.Time) bool {
 		return s.end(now, parts)
 	case s.epoch == 0:
 		return s.begin(parts)
+	case s.telling != nil && s.load.full(): // take no more jobs while acknowledgements are behind
+		return false
 	case s.telling != nil:
 		room := s.room(parts)
 		if room > 0 {
@@ -258,8 +262,9 @@ func due(at, now time.Time) bool { return !at.IsZero() && !at.After(now) }
 // gather returns what is to be said about messages. renews tells whether locks are extended.
 func (s *session) gather(now time.Time, parts []*partition) (all []told, renews bool) {
 	s.gatherAt, s.renewAt = time.Time{}, time.Time{}
+	s.load = requestLoad{}
 	for _, p := range parts {
-		answers, next := p.gather(now, s.lock)
+		answers, next := p.gather(now, s.lock, &s.load)
 		if len(answers) > 0 {
 			all = append(all, told{p, answers})
 			renews = renews || slices.ContainsFunc(answers, func(a answer) bool { return a.kind == renew })
@@ -267,6 +272,9 @@ func (s *session) gather(now time.Time, parts []*partition) (all []told, renews 
 		if !next.IsZero() && (s.renewAt.IsZero() || next.Before(s.renewAt)) {
 			s.renewAt = next
 		}
+	}
+	if s.load.full() {
+		s.renewAt = now // the rest is due at once
 	}
 	return all, renews
 }

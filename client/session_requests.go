@@ -193,3 +193,26 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 		queuewire.Reason(tags, a.reason[:min(len(a.reason), queuewire.MaxReasonBytes)])
 	}
 }
+
+// requestLoad counts what the acknowledgements of one request carry in tagged fields. A broker closes the connection
+// if a request has more than 10,000 of those, so the rest must wait for the next request.
+type requestLoad struct{ answers, valueBytes int }
+
+// An answer has up to four tags, and answers that are sent again can double the load of a request.
+const (
+	maxTaggedAnswers = 1000
+	maxValueBytes    = 2 << 20
+)
+
+func (l *requestLoad) add(v *verdict) {
+	if *v != (verdict{kind: v.kind}) {
+		l.answers++
+	}
+	if v.result != nil {
+		l.valueBytes += len(v.result.Value)
+	}
+}
+
+func (l *requestLoad) full() bool {
+	return l.answers >= maxTaggedAnswers || l.valueBytes >= maxValueBytes
+}

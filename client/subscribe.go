@@ -256,6 +256,7 @@ func (c *Client) conclude(ctx context.Context, m *Message, err error, o *Options
 	stopped := m.in.stopped()
 	if err == nil && stopped == nil {
 		m.decide(verdict{kind: accept})
+		m.awaitLargeResult(ctx)
 		return
 	}
 	if f, ok := err.(commandFailure); ok {

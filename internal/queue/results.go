@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -103,10 +104,17 @@ func (s *Service) answerFindResult(ctx context.Context, req peercall.FindResultR
 	return a, err
 }
 
-// sweepResults frees the index of the partitions that this node no longer leads, until the host stops.
+// sweepResults frees the index of the partitions that this node no longer leads, until the host stops. It also
+// adjusts the results topics of idle queues, whose setting Kafka's config requests may have changed.
 func (s *Service) sweepResults() {
 	for wait.For(s.host.UntilStop(), time.Minute) {
 		s.results.Retain(func(k results.Key) bool { return s.Leader(k.Topic, k.Partition) == s.node.NodeID() })
+		for t := range s.node.Image().Topics() {
+			topic, group, marked := strings.Cut(t.Configs[setting.ResultsOf], "/")
+			if marked && s.Leader(t.ID, 0) == s.node.NodeID() {
+				_, _ = s.fitResultsTopic(s.host.UntilStop(), queuewire.Queue{Topic: topic, Group: group}) // a write of results reports a lasting error
+			}
+		}
 	}
 }
 

@@ -33,6 +33,7 @@ func resultsTopicConfigs(q queuewire.Queue, keepMillis int64) map[string]string 
 		setting.ResultsOf:   setting.ResultsOwner(q.Topic, q.Group),
 		"cleanup.policy":    "delete",
 		"retention.ms":      strconv.FormatInt(keepMillis, 10),
+		"retention.bytes":   "-1",
 		"segment.ms":        strconv.FormatInt(max(keepMillis/10, time.Minute.Milliseconds()), 10),
 		"max.message.bytes": strconv.Itoa(2 * results.BatchBytes),
 	}

@@ -16,6 +16,9 @@ import (
 // lookupBackoff has the pauses between the lookups of a job whose ending cannot be determined yet.
 var lookupBackoff = wait.Backoff{First: 20 * time.Millisecond, Max: time.Second}
 
+// endingLookupWithin keeps a lookup from prolonging a wait by much during an outage.
+const endingLookupWithin = 6 * time.Second
+
 // AwaitJob returns a job as soon as it has ended. If the wait is over first, or endWait is closed, the job has no Ending.
 // It then has its current state if the action is ShowJob, and otherwise only its name.
 //
@@ -85,6 +88,8 @@ func (s *Service) lookUpEnding(ctx context.Context, c Caller, call *queuewire.Jo
 		return nil, err
 	}
 	defer end()
+	ctx, cancel := context.WithTimeout(ctx, endingLookupWithin)
+	defer cancel()
 	job, err := jobs.LookUpEnding(ctx, s.Cluster(ctx, c), call.Name, call.Group)
 	if err == nil {
 		err = job.CheckIdentity(call.Identity)

@@ -108,6 +108,8 @@ func (p *Partition) obstacle() string {
 		return "the ids of new jobs cannot be read: " + p.mu.claims.failure
 	case p.limiterSilent():
 		return "its limits cannot be checked, because __share_group_limits accepts no writes; check the nodes with: fanfold cluster status"
+	case p.mu.resultsFailure != "":
+		return "its results cannot be stored"
 	case p.mu.writing && time.Since(p.mu.gathering.began) > limiterSlow:
 		return "its state cannot be stored, because __share_group_state accepts no writes; check the nodes with: fanfold cluster status"
 	case p.downloading():

@@ -48,6 +48,9 @@ func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobS
 // ChangeJob changes a job if it waits, or cancels one that runs, in one step: no worker can take it between the check and the change. It returns
 // the job's state when that is stored.
 func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (state queuewire.JobState, changed bool, _ error) {
+	if err := p.resultsError(); err != nil {
+		return state, false, err
+	}
 	if c.Action == queuewire.HoldJob || c.Action == queuewire.EndHoldJob {
 		return p.hold(ctx, offset, c.Action == queuewire.HoldJob)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/fanfold/fanfold/internal/queue/limiter"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/results"
@@ -18,7 +20,7 @@ import (
 
 // An ack with a result changes the state in memory at once, like any other ack. But the write of that state waits until
 // the result is stored, and nobody learns of the ack before that write. To workers, an unavailable results topic therefore
-// looks like a slow write: their locks are extended, and no job is repeated.
+// looks like an unavailable store: the broker extends their locks, but confirms no acks or renewals meanwhile.
 
 // maxUnstoredResultBytes is the size of waiting results above which a partition stops delivering jobs.
 const maxUnstoredResultBytes = 8 << 20
@@ -42,7 +44,7 @@ func (p *Partition) storeResults(records []results.Record) (stored bool) {
 		failure := ""
 		if err := p.hub.cfg.StoreResults(p.ctx, p.key, records); err != nil {
 			_, failure = protocol.ErrorOf(err)
-			failure = cmp.Or(failure, err.Error())
+			failure = cmp.Or(failure, err.Error()) + "; to continue without results, set --keep-results 0"
 		}
 		// A single failure is normal when a leader changes.
 		if failure != reported && failures > 0 {
@@ -60,6 +62,17 @@ func (p *Partition) storeResults(records []results.Record) (stored bool) {
 			return false
 		}
 	}
+}
+
+// resultsError returns why results cannot be stored, or nil. A change that an operator makes meanwhile would time out,
+// and then take effect much later.
+func (p *Partition) resultsError() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.resultsFailure == "" {
+		return nil
+	}
+	return protocol.Errorf(kerr.PolicyViolation, "the queue cannot be changed while its results cannot be stored: %s", p.mu.resultsFailure)
 }
 
 // resultRecords adds each job's identity and task, because the job's own record may be deleted before its result is.

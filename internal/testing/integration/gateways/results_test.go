@@ -154,7 +154,7 @@ func TestJobIsNotAcknowledgedWithoutItsResult(t *testing.T) {
 		if advice := strings.Join(s.state().Advice, "\n"); !strings.Contains(advice, "not the results topic") {
 			t.Errorf("the advice is %q", advice)
 		}
-		s.refused("POST q:0:1/cancel", "", http.StatusConflict, "--keep-results 0")
+		s.refused("POST q:0:1/cancel", "", http.StatusConflict, "keep_results 0")
 		s.restart()
 		s.job("GET q:0:0", "", "locked")
 		s.settle(1, "ack", first, `,"results":[{"value":1}]`, http.StatusServiceUnavailable)

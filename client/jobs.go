@@ -163,11 +163,9 @@ func (j Jobs) Find(ctx context.Context, queue string, s Search) (*Found, error) 
 	return found, nil
 }
 
-// selectJob sets the fields of a call that select its job. Only lookups accept a handle, because only they check it.
+// selectJob sets the fields of a call that select its job. name may be a Published.Ref.
 func (j Jobs) selectJob(call *queuewire.JobCall, name string) (err error) {
-	if call.Action == queuewire.ShowJob || call.Action == queuewire.WaitForJob {
-		name, call.Identity = queuewire.CutIdentity(name)
-	}
+	name, call.Identity = queuewire.CutIdentity(name)
 	call.Name, err = queuewire.ParseJobName(name)
 	call.Group = cmp.Or(j.group, call.Name.Topic)
 	return err
@@ -176,6 +174,11 @@ func (j Jobs) selectJob(call *queuewire.JobCall, name string) (err error) {
 func (j Jobs) call(ctx context.Context, name string, call queuewire.JobCall) (*Job, error) {
 	if err := j.selectJob(&call, name); err != nil {
 		return nil, err
+	}
+	if call.Identity != "" && call.Action != queuewire.ShowJob { // only a lookup checks the identity
+		if _, err := j.Get(ctx, name); err != nil {
+			return nil, err
+		}
 	}
 	a, err := j.ask(ctx, queuewire.Call{Job: &call})
 	switch {

@@ -67,7 +67,7 @@ func TestResultsAndEndings(t *testing.T) {
 		}
 	}
 	cancelled := c.PublishJobs(t.Context(), client.Message{Topic: "q", Delay: time.Hour})[0]
-	_, err := c.Jobs("").Cancel(t.Context(), cancelled.Name)
+	_, err := c.Jobs("").Cancel(t.Context(), cancelled.Ref)
 	must(t, err)
 	if _, err := resultOf(cancelled); !errors.Is(err, client.ErrNoResult) {
 		t.Errorf("a cancelled job: %v", err)

@@ -20,14 +20,14 @@ import (
 var (
 	// ErrJobDead means that the job has become a dead letter. The error's text includes the job's last error.
 	ErrJobDead = errors.New("the job has failed permanently")
-	// ErrNoResult means that the job was cancelled, purged, replaced or dropped, that it succeeded without recording a
-	// result, or that its result has expired. In a queue that keeps no results, successful jobs end this way too.
+	// ErrNoResult means that the job was cancelled, purged, replaced or dropped, that it failed and has no dead letter,
+	// that it succeeded without recording a result, or that its result has expired. In a queue that keeps no results, successful jobs end this way too.
 	ErrNoResult = errors.New("the job has ended without a result")
 )
 
 const (
 	// waitPerCall is how long one request waits at the broker.
-	waitPerCall = 10 * time.Second
+	waitPerCall = 5 * time.Second
 	// maxWaitConnections is how many waits of a client can be at the brokers at a time. Further waits poll.
 	maxWaitConnections = 32
 )

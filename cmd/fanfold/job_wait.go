@@ -36,8 +36,8 @@ printed: a string as plain text, and anything else as JSON.
 The exit status tells how the job has ended:
   0   it has succeeded
   3   it is a dead letter
-  4   it has ended without a result: it was cancelled, purged, replaced or
-      dropped, no result was recorded, or the result has expired
+  4   it has ended without a result: it was removed, it failed and has no dead
+      letter, no result was recorded, or the result has expired
   5   it has not ended within --for
   6   it has succeeded, but its value could not be stored`,
 		Example: `  fanfold job wait exports:0:17
@@ -70,7 +70,7 @@ The exit status tells how the job has ended:
 			case isJSON():
 				err = a.writeJSON(job)
 			case job.Result != nil && len(job.Result.Value) > 0:
-				_, err = fmt.Fprintln(a.stdout, job.Result.ValueText())
+				_, err = fmt.Fprintln(closableOutput{a.data}, job.Result.ValueText())
 			}
 			return cmp.Or(err, endingError(job))
 		})
@@ -101,7 +101,7 @@ func (a *app) awaitJob(ctx context.Context, c *admin.Client, call queuewire.JobC
 			return admin.ShownJobOf(job), nil
 		case err == nil:
 			progress = strings.Join(append([]string{"the job is " + job.State.String()}, job.Notes...), "; ")
-		case isOver || !queuewire.IsOutage(err):
+		case isOver || admin.CodeOf(err) == nil || !queuewire.IsOutage(admin.CodeOf(err)):
 			return nil, err
 		default:
 			progress = err.Error()

@@ -20,6 +20,7 @@ func TestJobWaitReportsEachEnding(t *testing.T) {
 	succeed(t, "", "queue", "work", "q", "-n", "4", "--exec", `sh > "$JOB_RESULT_FILE"`)
 
 	want(t, succeed(t, "", "job", "show", "q:0:0"), "in attempt 1", `a<b\u001b[2J`)
+	want(t, succeed(t, "", "job", "wait", "q:0:0"), "a<b\x1b[2J") // only a terminal gets escapes
 	want(t, succeed(t, "", "job", "wait", "q:0:1"), `{"a":"<"}`)
 	fail(t, exitJobDead, "exit status 1", "", "job", "wait", "q:0:2")
 	fail(t, exitNoValue, "256 KiB", "", "job", "wait", "q:0:3")

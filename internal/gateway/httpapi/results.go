@@ -9,7 +9,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// resultsHeader, with the value "explicit", keeps an ack without results from recording a success without a value.
+// resultsHeader, with the value "explicit", keeps a missing or null result from recording a success without a value.
 // The libraries send it, because they drop the values of jobs that they took before the queue kept results.
 const resultsHeader = "Fanfold-Results"
 
@@ -33,21 +33,24 @@ func (r *request) decodeWithResults(into any) error {
 
 // resultReports returns Outcome.Results for an ack of that many receipts.
 func (r *request) resultReports(receipts int, results []*jobResult) []*queuewire.ResultReport {
+	isExplicit := strings.EqualFold(r.http.Header.Get(resultsHeader), "explicit")
 	switch {
 	case results != nil && len(results) != receipts:
-		r.fail("results has %d elements for %d receipts; give one for each receipt, or null", len(results), receipts)
+		r.fail("results has %d elements for %d receipts; give one for each receipt, with {} for no value", len(results), receipts)
 		return nil
-	case results == nil && strings.EqualFold(r.http.Header.Get(resultsHeader), "explicit"):
+	case results == nil && isExplicit:
 		return nil
 	case !r.queues.KeepsResults(r.queue()):
 		if results != nil && r.queues.May(r.caller, queueapi.Need{Op: queueapi.OpTake, Queue: r.queue()}) {
 			r.w.Header().Set(warningHeader, "the results are not stored; set keep_results on the queue")
 		}
 		return nil
-	case results == nil:
-		return slices.Repeat([]*queuewire.ResultReport{plainSuccess}, receipts)
 	}
-	reports := make([]*queuewire.ResultReport, receipts)
+	unreported := plainSuccess
+	if isExplicit {
+		unreported = nil
+	}
+	reports := slices.Repeat([]*queuewire.ResultReport{unreported}, receipts)
 	for i, result := range results {
 		if result == nil {
 			continue

@@ -20,7 +20,7 @@ var lookupBackoff = wait.Backoff{First: 20 * time.Millisecond, Max: time.Second}
 const endingLookupWithin = 6 * time.Second
 
 // AwaitJob returns a job as soon as it has ended. If the wait is over first, or endWait is closed, the job has no Ending.
-// It then has its current state if the action is ShowJob, and otherwise only its name.
+// It then has its current state if the action is ShowJob, and otherwise perhaps only its name.
 //
 // A waiting caller holds no turn. Many waits can end at once, so their lookups have turns of their own.
 func (s *Service) AwaitJob(ctx context.Context, c Caller, call queuewire.JobCall, endWait <-chan struct{}) (*queuewire.Job, error) {
@@ -43,7 +43,7 @@ func (s *Service) AwaitJob(ctx context.Context, c Caller, call queuewire.JobCall
 	switch {
 	case job != nil || err != nil:
 		return job, err
-	case call.Action == queuewire.ShowJob:
+	case call.Action == queuewire.ShowJob, call.Identity != "" && call.WaitMillis > 0: // the name may be another job's
 		return s.lookUpEnding(ctx, c, &call)
 	}
 	return &queuewire.Job{Name: call.Name, JobState: queuewire.JobState{Group: call.Group, State: queuewire.Unknown}}, nil

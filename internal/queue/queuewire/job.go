@@ -59,7 +59,7 @@ const (
 // CancelRunningJob is CancelJob, also for a job that a worker has.
 const CancelRunningJob JobAction = "cancel running"
 
-// WaitForJob is ShowJob once the job has ended. If JobCall.WaitMillis pass first, the answer has only the job's name.
+// WaitForJob is ShowJob once the job has ended. If JobCall.WaitMillis pass first, the answer may have only the job's name.
 const WaitForJob JobAction = "wait"
 
 // RetryNow ends the backoff of many retrying jobs. It is an action of ChangeJobs.

@@ -20,7 +20,7 @@ func (r unreadableResult) MarshalJSON() ([]byte, error) { return nil, r.error }
 // maxResultFileBytes allows for UTF-16 and for the whitespace that encoding removes.
 const maxResultFileBytes = 4 * queuewire.MaxResultBytes
 
-// readResult returns the JSON in a file, or else its text without the final line break. It returns nil without a file.
+// readResult returns the JSON object, array or string in a file, or else its text without the final line break. It returns nil without a file.
 func readResult(name string) any {
 	info, err := os.Stat(name)
 	switch {
@@ -40,7 +40,7 @@ func readResult(name string) any {
 	switch {
 	case err != nil:
 		return unreadableResult{fmt.Errorf("%s: %w", resultFile, err)}
-	case json.Valid([]byte(text)):
+	case strings.IndexAny(strings.TrimSpace(text), `{["`) == 0 && json.Valid([]byte(text)): // a version such as 1.10 stays text
 		return json.RawMessage(text)
 	}
 	return strings.TrimSuffix(text, "\n")

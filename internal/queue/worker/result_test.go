@@ -15,7 +15,7 @@ func TestResultFile(t *testing.T) {
 		t.Errorf("without a file, the result is %v", got)
 	}
 	for content, want := range map[string]string{
-		"": `""`, "text\r\n": `"text"`, "007\n": `"007"`, "\xef\xbb\xbf{ \"a\": 1 }\n": `{"a":1}`, "\xff\xfe[\x00]\x00": `[]`,
+		"": `""`, "text\r\n": `"text"`, "1.10\n": `"1.10"`, "\xef\xbb\xbf{ \"a\": 1 }\n": `{"a":1}`, "\xff\xfe[\x00]\x00": `[]`,
 		"caf\xe9": "UTF-8", strings.Repeat("x", maxResultFileBytes+1): "256 KiB",
 	} {
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {

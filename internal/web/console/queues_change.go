@@ -137,7 +137,7 @@ var mainSettings = [][2]string{
 	{setting.DeadLetters, "Dead letters"},
 	{setting.Order, "Order"},
 	{setting.ReplaceWaiting, "Replacement limit"},
-	{setting.KeepResults, "Keep results for"},
+	{setting.KeepResults, "Result retention"},
 	{setting.Delays, "Delays"},
 	{setting.Priorities, "Priorities"},
 	{setting.Fair, "Fairness"},

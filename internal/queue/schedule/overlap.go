@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
@@ -37,10 +38,20 @@ func (f *firing) holder(ctx context.Context) (*holder, error) {
 			latest = append(latest, offset)
 		}
 	}
-	if h, err := f.firstUnfinished(ctx, latest); h != nil || err != nil || latest == nil {
+	if h, err := f.firstUnfinished(ctx, latest); h != nil || err != nil || latest == nil && f.copiedEnd() == 0 {
 		return h, err
 	}
 	return f.olderHolder(ctx)
+}
+
+// copiedEnd returns the offset below which the schedule's jobs came from a mirror's source, and so lack its producer id.
+// It returns 0 unless the schedule predates the promotion of its topic.
+func (f *firing) copiedEnd() int64 {
+	mirror, _ := catalog.MirrorState(f.cfg.Queues.Image(), f.def.Topic)
+	if f.def.SinceMillis > mirror.PromotedMillis || int(f.def.Partition) >= len(mirror.PromotedAt) {
+		return 0
+	}
+	return mirror.PromotedAt[f.def.Partition]
 }
 
 func (f *firing) key() share.Key { return share.Key{Topic: f.def.TopicID, Partition: f.def.Partition} }

@@ -41,12 +41,13 @@ func (f *firing) olderHolder(ctx context.Context) (*holder, error) {
 	if err := f.follow(ctx, o); err != nil {
 		return nil, fmt.Errorf("look for unfinished jobs of the schedule: %w", err)
 	}
+	copiedEnd := f.copiedEnd()
 	for _, offset := range slices.Sorted(maps.Keys(o.ticks)) {
 		t := o.ticks[offset]
 		if t.Schedule != f.def.Name {
 			continue
 		}
-		if t.Redriven || t.Producer == f.def.Producer || t.Producer == f.def.manualProducer() {
+		if t.Redriven || offset < copiedEnd || t.Producer == f.def.Producer || t.Producer == f.def.manualProducer() {
 			if h, err := f.firstUnfinished(ctx, []int64{offset}); h != nil || err != nil {
 				return h, err
 			}

@@ -130,3 +130,21 @@ func TestCountsAfterAReversalExcludeTheGap(t *testing.T) {
 		}
 	})
 }
+
+func TestPromotedScheduleWaitsForItsCopiedJob(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		declareIn(r.source, "queues: [{name: jobs}]\nschedules: [{name: tick, topic: jobs, every: 4s, overlap: skip, value: x}]")
+		r.source.Pass(10 * time.Second)
+		r.holdSource()
+		r.copyAll()
+		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "*")
+		must(t, err)
+		for want := 1; want <= 2; want++ {
+			r.target.Pass(10 * time.Second)
+			if got := len(r.target.Read("jobs")); got != want {
+				t.Fatalf("the schedule has published %d jobs, want %d", got, want)
+			}
+			settleNext(r.target, "ack", "")
+		}
+	})
+}

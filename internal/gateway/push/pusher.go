@@ -262,11 +262,12 @@ func (p *Pusher) newEndpoint(q queueapi.Queue, t *queueapi.PushTarget) *endpoint
 func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout time.Duration) Result {
 	p.open.Add(1)
 	defer p.open.Add(-1)
-	t := p.queues.Definitions().PushTarget(e.Queue) // Run may not have seen a change yet
+	definitions := p.queues.Definitions()
+	t := definitions.PushTarget(e.Queue) // Run may not have seen a change yet
 	if t.URL == "" {
 		return Result{Kind: flow.Refused}
 	}
-	unproven := e.hasUnprovenSecret()
+	mark, unproven := definitions.Get(e.unprovenKey)
 	var got outbound.Answer
 	began := time.Now()
 	header, err := headerOf(e.Queue, j, &t, p.queues.Now())
@@ -285,7 +286,7 @@ func (p *Pusher) post(ctx context.Context, e *endpoint, j *queueapi.Job, timeout
 		result.RetryAfter = max(result.RetryAfter, (timeout - took).Truncate(time.Second)) // the handler may still be at work
 		result.Time = result.RetryAfter
 	}
-	suspectsSecret := unproven && mayRejectSecret(got.Status, &result)
+	suspectsSecret := unproven && mayRejectSecret(got.Status, &result, mark.Value == queueapi.SuppliedSecret)
 	switch {
 	case result.Kind == flow.Succeeded:
 		if err := e.proveSecret(ctx); err != nil {

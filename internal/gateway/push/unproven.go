@@ -19,8 +19,11 @@ func (e *endpoint) hasUnprovenSecret() bool {
 
 // mayRejectSecret reports whether a response may mean that the endpoint does not know the secret. Endpoints use various
 // 4xx codes for a wrong signature, or 500 if they do not catch the error. A snooze and an explicit rejection keep their
-// usual meaning.
-func mayRejectSecret(status int, r *Result) bool {
+// usual meaning. So does a 500 if an operator has supplied the secret, because the job is then the likelier cause.
+func mayRejectSecret(status int, r *Result, supplied bool) bool {
+	if supplied && status >= http.StatusInternalServerError {
+		return false
+	}
 	return status >= http.StatusBadRequest && r.Kind == flow.Answered && r.Verdict == queueapi.Release
 }
 

@@ -9,15 +9,24 @@ import "slices"
 // unprovenSecretLevel is the feature level from which the mark is stored.
 const unprovenSecretLevel = 14
 
-// UnprovenSecretKey returns the key of the empty definition that marks a queue's push secret as unproven.
+// SuppliedSecret is the mark's value if an operator has supplied the secret. The mark of a generated secret is empty.
+const SuppliedSecret = "supplied"
+
+// UnprovenSecretKey returns the key of the definition that marks a queue's push secret as unproven.
 func UnprovenSecretKey(q Queue) string { return "push-unproven/" + q.Topic + "/" + q.Group }
 
 // planUnprovenSecret sets the mark when a mirror's push changes, and removes the mark together with the push.
 func (m *making) planUnprovenSecret(after *PushTarget) {
 	change := Change{Key: UnprovenSecretKey(m.d.Queue), Remove: after.URL == ""}
-	_, marked := m.Before.Definition(change.Key)
+	mark, marked := m.Before.Definition(change.Key)
+	switch {
+	case m.d.Push.Secret != "":
+		change.Value = SuppliedSecret
+	case !m.d.Push.NewSecret && !change.Remove:
+		change.Value = mark.Value
+	}
 	needsMark := m.Before.IsMirror(m.d.Topic) && m.Before.FeatureLevel() >= unprovenSecretLevel
-	if change.Remove && marked || !change.Remove && needsMark {
+	if marked && (change.Remove || change.Value != mark.Value) || !change.Remove && needsMark {
 		m.d.Definitions = append(slices.Clip(m.d.Definitions), change)
 	}
 }

@@ -41,7 +41,7 @@ func createHooks(r *simrig.Rig) {
 	r.Call(http.MethodPut, "queues/hooks", fmt.Sprintf(`{"partitions":1,"max_deliveries":1,"push":"http://%s/","push_secret":%q}`, r.EndpointHost().IP(), hookSecret))
 }
 
-// serveHooks starts the endpoint. The jobs "invalid", "unauthorized", "rejected" and "limited" always fail.
+// serveHooks starts the endpoint. The jobs "invalid", "crashing", "unauthorized", "rejected" and "limited" always fail.
 func serveHooks(r *simrig.Rig, verifies bool) *hookRig {
 	h := &hookRig{Rig: r}
 	verifier, err := webhooks.NewWebhook(hookSecret)
@@ -60,6 +60,8 @@ func serveHooks(r *simrig.Rig, verifies bool) *hookRig {
 			h.accepted.Add(1)
 		case string(body) == "invalid":
 			w.WriteHeader(http.StatusBadRequest)
+		case string(body) == "crashing":
+			w.WriteHeader(http.StatusInternalServerError)
 		case string(body) == "rejected":
 			w.Header().Set("Fanfold-Reject", "no such user")
 			w.WriteHeader(http.StatusNotFound)
@@ -185,6 +187,29 @@ func TestOnlyJobSurvivesAWrongPushSecret(t *testing.T) {
 				h.setSecret(hookSecret)
 				h.resume()
 				h.want("accepted=1 dead=0 paused=false")
+			})
+		})
+	}
+}
+
+func TestServerErrorCountsWithASuppliedPushSecret(t *testing.T) {
+	for _, inAdvance := range []bool{true, false} {
+		t.Run(fmt.Sprint("inAdvance=", inAdvance), func(t *testing.T) {
+			withMirrors(t, 1, func(_ *testing.T, r *mirrorRig) {
+				createHooks(r.source)
+				h := serveHooks(r.target, true)
+				r.copyAll()
+				if inAdvance {
+					createHooks(r.target)
+				}
+				r.promoteByForce()
+				if !inAdvance {
+					h.setSecret(hookSecret)
+				}
+				h.send("crashing", 1)
+				h.want("accepted=0 dead=1 paused=false")
+				h.send("invalid", 1)
+				h.want("accepted=0 dead=1 paused=true")
 			})
 		})
 	}

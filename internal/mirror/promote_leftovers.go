@@ -90,7 +90,7 @@ func (l *leftovers) prepare(ctx context.Context) error {
 		has, exists := local[e.ID()]
 		if exists && digestOf(has.Thing) != digestOf(e.Thing) {
 			record.Digests = append(record.Digests, digestOf(has.Thing))
-			l.resolveConflict(ctx, has)
+			l.resolveConflict(ctx, has, e)
 		}
 		if !exists || l.isLeftover(has) {
 			l.records = append(l.records, record)
@@ -205,16 +205,25 @@ func (l *leftovers) removeObsolete(ctx context.Context) {
 			l.note(l.topic, "%s is left over from earlier use of this cluster, and the source lacks it, but it is kept: %v", e.Ref, err)
 			continue
 		}
-		l.note(l.topic, "%s is removed, because it is left over from earlier use of this cluster and the source has deleted it", e.Ref)
+		l.note(l.topic, "%s is removed, because it is left over from earlier use of this cluster and the source lacks it", e.Ref)
 		l.records = append(l.records, mirrorwire.Applied{Entry: digestOf(e.ID())})
 	}
 }
 
 // resolveConflict handles a local definition that differs from the source's.
-func (l *leftovers) resolveConflict(ctx context.Context, has declared.Entry) {
+func (l *leftovers) resolveConflict(ctx context.Context, has, wanted declared.Entry) {
 	if !l.isLeftover(has) {
 		l.note(l.topic, "%s differs from the source's, and the values in this cluster take precedence", has.Ref)
 		return
+	}
+	_, isPolicy := has.Thing.(*declared.Policy)
+	if isPolicy && l.inUse[hostScope(has.VirtualHost)] && (l.mayAffectLiveQueue(ctx, has) || l.mayAffectLiveQueue(ctx, wanted)) {
+		if !l.Force {
+			l.note(l.topic, "%s is left over from earlier use of this cluster, and differs from the source's, but it is kept: it may affect queues that are in use here", has.Ref)
+			return
+		}
+		// Force skips checkTTLs, so keeping an outdated policy could expire the promoted jobs.
+		l.note(l.topic, "%s differs from the source's, and replacing it may also affect queues that are in use here", has.Ref)
 	}
 	x, isExchange := has.Thing.(*declared.Exchange)
 	if !isExchange {

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
 )
@@ -24,7 +24,7 @@ const sqsDefaultTTL = 4 * 24 * 3600 * 1000
 // checkTTLs refuses a promotion that would shorten the time to live of waiting jobs. It runs before any definition is
 // applied, because the queues and schedules of a refused promotion would take precedence in the next one.
 func (p *promotion) checkTTLs(ctx context.Context) error {
-	if p.Force || p.export == nil {
+	if p.Force || p.export == nil || len(p.names) == 0 {
 		return nil
 	}
 	source := entriesByID(p.export.File.Entries())
@@ -68,21 +68,37 @@ func (p *promotion) checkTTLs(ctx context.Context) error {
 func (p *promotion) overlayLocal(ctx context.Context, source map[string]declared.Entry) (map[string]declared.Entry, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.target.Timeout())
 	defer cancel()
-	earlier := &leftovers{promotion: p}
-	if err := earlier.readRecords(ctx); err != nil {
-		return nil, err
-	}
-	local, err := apply.ExportDefinitions(ctx, p.target.Client)
+	earlier, err := p.previewLeftovers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	result := maps.Clone(source)
-	for _, e := range local.File.Entries() {
-		if !earlier.isLeftover(e) {
+	for _, e := range earlier.local {
+		if !earlier.removed[e.ID()] && !slices.Contains(earlier.replace, e.ID()) {
 			result[e.ID()] = e
 		}
 	}
 	return result, nil
+}
+
+// previewLeftovers finds out which leftovers the promotion will remove or replace, in a dry run whose notes are discarded.
+func (p *promotion) previewLeftovers(ctx context.Context) (*leftovers, error) {
+	all, _, err := admin.ListMirrors(ctx, p.target.Client, "")
+	if err != nil {
+		return nil, err
+	}
+	first := p.names[0]
+	preview := *p
+	preview.DryRun = true
+	preview.results = map[string]*Promoted{first: {}}
+	s := p.selectionOf(p.mirrors[first].Source.Cluster, p.names, all)
+	chosen := *p.export
+	chosen.File, _ = s.of(&p.export.File)
+	l := &leftovers{promotion: &preview, selection: s, all: p.export, chosen: &chosen, topic: first}
+	if err := l.prepare(ctx); err != nil || l.local != nil {
+		return l, err
+	}
+	return l, l.readLocal(ctx) // prepare reads nothing if there can be no leftovers
 }
 
 // keepsShorterTTL reports whether a queue exists at the target, with a shorter time to live that takes precedence.

@@ -46,7 +46,8 @@ type Original struct {
 	UncopiedOffsets int64 `json:"uncopied_offsets"`
 	// Unfinished counts the unfinished jobs of the topic's queues in the target.
 	Unfinished int64 `json:"unfinished_jobs"`
-	// Missing lists the topic's definitions that the source lacks, and Definitions holds their export.
+	// Missing lists the topic's definitions that the source lacks, and Definitions holds their export. The first topic
+	// also gets the definitions that belong to no topic, such as policies.
 	Missing     []string          `json:"missing_definitions,omitempty"`
 	Definitions apply.Definitions `json:"-"`
 	// Deleted is true once this reversal or an interrupted one has deleted the topic.

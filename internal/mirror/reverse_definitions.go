@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -30,20 +31,53 @@ func (m *Mirror) planDefinitions(ctx context.Context, r *Reversal, last bool) er
 	}
 	s := &selection{promoted: replaced, mirrors: replaced}
 	r.findMissing(s, ours, theirs)
-	if !features.KeepsApplied {
-		r.Notes = append(r.Notes, "this cluster's policies, exchanges and SNS resources will take precedence over the source's, unless you finish its upgrade first")
-		return nil
-	}
 	entries := ours.File.Entries()
 	scopes := s.scopes(entries)
 	s.last = last // a scope without a replaced queue counts only if the source has it
 	maps.Copy(scopes, s.scopes(theirs.File.Entries()))
+	r.noteSecretSubscriptions(scopes, ours, theirs)
+	if !features.KeepsApplied {
+		r.Notes = append(r.Notes, "this cluster's policies, exchanges and SNS resources will take precedence over the source's, unless you finish its upgrade first")
+		return nil
+	}
+	atSource := entriesByID(theirs.File.Entries())
 	for _, e := range entries {
 		if outlivesTopics(e) && scopes[s.placementOf(e).scope] {
 			r.leftovers = append(r.leftovers, recordOf(e, m.source.layout.Load().id))
+			if _, exists := atSource[e.ID()]; !exists { // the next promotion may remove it
+				r.addMissing(s.placementOf(e).queue.Topic, e)
+			}
 		}
 	}
 	return nil
+}
+
+// addMissing lists a definition that survives the reversal. It is saved with the given topic if that is about to be
+// deleted, and otherwise with the first topic that is.
+func (r *Reversal) addMissing(topic string, e declared.Entry) {
+	o := r.original(topic)
+	if o == nil || o.Deleted {
+		first := slices.IndexFunc(r.Topics, func(o Original) bool { return !o.Deleted })
+		if first < 0 {
+			r.Notes = append(r.Notes, "the source lacks "+e.String()+"; to save it, run: fanfold export")
+			return
+		}
+		o = &r.Topics[first]
+	}
+	o.Missing = append(o.Missing, e.String())
+	o.Definitions.File.Add(e.Thing)
+}
+
+// noteSecretSubscriptions reports the HTTP subscriptions that the source lacks, and that an export has only as comments.
+func (r *Reversal) noteSecretSubscriptions(scopes map[declared.Ref]bool, ours, theirs *apply.Definitions) {
+	for _, comment := range ours.Comments {
+		route, isSubscription := strings.CutPrefix(comment.Text, "subscription ")
+		topic, _, _ := strings.Cut(route, " -> ")
+		isSecret := isSubscription && comment.Says("its URL may have a secret")
+		if isSecret && scopes[snsScope(topic)] && !slices.Contains(theirs.Comments, comment) {
+			r.Notes = append(r.Notes, "this cannot be saved: "+comment.Text+"; the source lacks it, so subscribe the endpoint again")
+		}
+	}
 }
 
 // findMissing gives each topic the definitions that are deleted with it, and that the source lacks.

@@ -183,3 +183,40 @@ schedules: [{name: tick, topic: jobs, every: 2m, value: tick}]`)
 		})
 	}
 }
+
+func TestLeftoverPolicyOfALiveQueueIsReported(t *testing.T) {
+	withStandby(t, func(t *testing.T, r *mirrorRig) {
+		declareIn(r.source, rehearsedRoutes)
+		r.rehearse()
+		declareIn(r.target, "amqp_queues: [{name: workshop}]")
+		declareIn(r.source, "policies: [{name: changed, pattern: ^work, definition: {message-ttl: 1234}}]")
+		r.copyAll()
+		wantParts(t, r.promoteAlone(true, "*"), "replacing it may also affect")
+		for _, dryRun := range []bool{true, false} {
+			promoted, err := r.promote(r.config(), mirror.PromoteOptions{DryRun: dryRun}, "*")
+			must(t, err)
+			wantParts(t, fmt.Sprint(promoted), "policy changed is left over")
+		}
+		wantParts(t, definitionsIn(r.target), "5000", "!1234")
+	})
+}
+
+func TestKeptLeftoverRefusesAPromotionBeforeAnyChange(t *testing.T) {
+	withStandby(t, func(t *testing.T, r *mirrorRig) {
+		declareIn(r.source, rehearsedRoutes)
+		r.rehearse()
+		declareIn(r.target, "amqp_queues: [{name: workshop}]")
+		r.changeRoutes()
+		must(t, write(r.source.Connect(), t, "work", 0, "waiting"))
+		r.copyAll()
+		before := definitionsIn(r.target)
+		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "*")
+		wantError(t, err, "time to live is shorter here")
+		if after := definitionsIn(r.target); after != before {
+			t.Errorf("the standby now has:\n%s", after)
+		}
+		declareIn(r.target, "amqp_queues: [{name: workshop, absent: true}]")
+		_, err = r.promote(r.config(), mirror.PromoteOptions{}, "*")
+		must(t, err)
+	})
+}

@@ -13,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/mirror"
 )
 
@@ -161,5 +163,37 @@ func TestReverseFinishesAfterAnInterruption(t *testing.T) {
 		if got := r.swapped().status().Topics; len(got) != 1 {
 			t.Errorf("the mirrors are %+v", got)
 		}
+	})
+}
+
+func TestReverseSavesUncopiedRoutesAndPolicies(t *testing.T) {
+	withStandby(t, func(t *testing.T, r *mirrorRig) {
+		declareIn(r.source, rehearsedRoutes+"sqs_queues: [{name: bills}]\nsns_topics: [{name: news}]")
+		r.failOver()
+		declareIn(r.source, `
+policies: [{name: late, pattern: ^work, definition: {max-length: 5000}}]
+bindings: [{source: events, exchange: copies, routing_key: uncopied}]
+sns_subscriptions: [{topic: news, queue: bills}]`)
+		m, plan, err := r.swapped().planReversal()
+		must(t, err)
+		saved := ""
+		must(t, m.Reverse(t.Context(), plan, func(o *mirror.Original) error {
+			saved += definitionsText(r.source, &o.Definitions)
+			return nil
+		}))
+		wantParts(t, saved, "name: late", "routing_key: uncopied", "queue: bills", "!dropped")
+	})
+}
+
+func TestReverseReportsASubscriptionWithASecret(t *testing.T) {
+	withStandby(t, func(t *testing.T, r *mirrorRig) {
+		declareIn(r.source, "queues: [{name: jobs}]\nsns_topics: [{name: news}]")
+		d := &apply.Definitions{Confirmed: true}
+		d.File.Add(&declared.Subscription{Topic: "news", URL: "http://127.0.0.1:21999/hook?token=abc"})
+		report, err := apply.Adopt(t.Context(), r.source.Client, d, false)
+		must(t, errors.Join(err, report.Err()))
+		r.failOver()
+		wantParts(t, r.swapped().reverse("jobs"), "!subscription")
+		wantParts(t, r.swapped().reverse(), "cannot be saved: subscription news", "!token")
 	})
 }

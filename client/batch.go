@@ -139,6 +139,9 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		c.log.Error("a batch handler names messages as failed that are not of its batch", "queue", batch[0].Topic, "count", len(failed)-known)
 	}
 	end(errors.Join(errs...))
+	for _, m := range batch { // only now, so that their acks can share requests
+		m.awaitLargeResult(ctx)
+	}
 }
 
 // isVerdict reports whether an error says what becomes of its message.

@@ -316,7 +316,7 @@ func (d *delivery) renew(out []answer, now time.Time, lock time.Duration) []answ
 func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad) (out []answer, next time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for len(p.mu.apart) > 0 && !load.full() {
+	for len(p.mu.apart) > 0 && !load.full() && !load.renewalsFull() {
 		out, p.mu.apart = stillTrue(p.mu.apart[0]), p.mu.apart[1:]
 		if len(out) > 0 {
 			for i := range out {
@@ -334,15 +334,19 @@ func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad)
 		return !load.full() || d.listed.Swap(1) == 1
 	})
 	p.mu.told = false
-	for _, e := range p.mu.extends {
-		out = e.answer(out, lock)
+	for len(p.mu.extends) > 0 && !load.renewalsFull() {
+		out = p.mu.extends[0].answer(out, lock)
+		p.mu.extends[0] = nil
+		p.mu.extends = p.mu.extends[1:]
+		load.renewals++
 	}
-	p.mu.extends = nil
 	due := func(d *delivery) bool { return !d.renewAt.After(now) }
 	if slices.ContainsFunc(p.mu.open, due) {
 		for _, d := range slices.Clone(p.mu.open) {
-			if due(d) {
+			if due(d) && !load.renewalsFull() {
+				before := len(out)
 				out = d.renew(out, now, lock)
+				load.renewals += len(out) - before
 				d.expire(now) // it may be closed with that
 			}
 		}

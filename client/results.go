@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -122,9 +123,22 @@ const largeResultBytes = 16 << 10
 // awaitLargeResult keeps fast handlers from producing results faster than the broker stores them. These would fill
 // the memory, and their jobs' locks would expire.
 func (m *Message) awaitLargeResult(ctx context.Context) {
-	if r := m.in.result; r.hasValue() && len(r.value.Load().Value) >= largeResultBytes {
-		_ = m.Wait(ctx) // the partition logs a lost ack
+	r := m.in.result
+	if !r.hasValue() || len(r.value.Load().Value) < largeResultBytes {
+		return
 	}
+	waiting, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		select {
+		case <-ShuttingDown(ctx): // the shutdown sends the remaining acks, within its own time limit
+			cancel()
+		case <-waiting.Done():
+		}
+	})
+	_ = m.Wait(waiting) // the partition logs a lost ack
+	cancel()
+	watcher.Wait()
 }
 
 // Result is the record of a job's success.

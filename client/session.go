@@ -273,7 +273,7 @@ func (s *session) gather(now time.Time, parts []*partition) (all []told, renews 
 			s.renewAt = next
 		}
 	}
-	if s.load.full() {
+	if s.load.full() || s.load.renewalsFull() {
 		s.renewAt = now // the rest is due at once
 	}
 	return all, renews

@@ -196,16 +196,20 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 
 // requestLoad counts what the acknowledgements of one request carry in tagged fields. A broker closes the connection
 // if a request has more than 10,000 of those, so the rest must wait for the next request.
-type requestLoad struct{ answers, valueBytes int }
+// Renewals have a limit of their own, so that a backlog of acks cannot delay them.
+type requestLoad struct{ answers, renewals, valueBytes int }
 
-// An answer has up to four tags, and answers that are sent again can double the load of a request.
+// An answer has up to four tags, a renewal three, and answers that are sent again can double the load of a request.
 const (
-	maxTaggedAnswers = 1000
+	maxTaggedAnswers = 800
+	maxRenewals      = 500
 	maxValueBytes    = 2 << 20
 )
 
 func (l *requestLoad) add(v *verdict) {
-	if *v != (verdict{kind: v.kind}) {
+	if v.kind == renew {
+		l.renewals++
+	} else if *v != (verdict{kind: v.kind}) {
 		l.answers++
 	}
 	if v.result != nil {
@@ -216,3 +220,5 @@ func (l *requestLoad) add(v *verdict) {
 func (l *requestLoad) full() bool {
 	return l.answers >= maxTaggedAnswers || l.valueBytes >= maxValueBytes
 }
+
+func (l *requestLoad) renewalsFull() bool { return l.renewals >= maxRenewals }

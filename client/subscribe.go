@@ -246,6 +246,7 @@ func (c *Client) handle(ctx context.Context, m *Message, handler Handler, o *Opt
 	returned = true
 	end(err)
 	c.conclude(ctx, m, err, o)
+	m.awaitLargeResult(ctx)
 }
 
 // conclude does what the result of a handler says. ctx is the handler's context.
@@ -256,7 +257,6 @@ func (c *Client) conclude(ctx context.Context, m *Message, err error, o *Options
 	stopped := m.in.stopped()
 	if err == nil && stopped == nil {
 		m.decide(verdict{kind: accept})
-		m.awaitLargeResult(ctx)
 		return
 	}
 	if f, ok := err.(commandFailure); ok {

@@ -70,7 +70,7 @@ func read(ctx context.Context, l Log, s span, buffer *[]byte) error {
 		} else if r.Err != nil {
 			return r.Err
 		}
-		size := int(r.Records.Len())
+		size := r.Records.Len()
 		*buffer = slices.Grow((*buffer)[:0], size)[:size]
 		n, err := r.Records.ReadAt(*buffer, 0)
 		r.Records.Release()

@@ -64,7 +64,7 @@ async function handle(job: Job<Task>) {
   const task = job.data;
   console.log(`start ${task.name} ${job.deliveries} ${job.name} ${job.traceparent ?? ""}`);
   console.log(`attempt ${task.name} ${job.attempt}`);
-  if (task.result && !named) job.setResult("x".repeat(task.result));
+  if (task.result && !named) job.setResult?.("x".repeat(task.result));
   if (job.attempt <= (task.failures ?? 0)) throw new Error("out of paper");
   if (task.sleep_ms) await sleep(task.sleep_ms);
   if (task.do === "fail" || (task.do === "fail-once" && job.deliveries === 1)) throw new Error("out of paper");

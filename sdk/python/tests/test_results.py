@@ -10,8 +10,8 @@ from unittest import mock
 
 from fakes import LIMIT, Broker, FakeNodes, job, problem, soon, taken
 
-from fanfold import AsyncFanfold, FanfoldError, JobDead, NoResult, Tasks, ValueNotStored, WaitTimeout
-from fanfold.testing import record_tasks
+from fanfold import AsyncFanfold, FanfoldError, JobDead, NoResult, Published, Tasks, ValueNotStored, WaitTimeout
+from fanfold.testing import make_job, record_tasks
 
 OPEN = {"job": "q:0:0", "state": "locked", "deliveries": 1}
 
@@ -69,6 +69,31 @@ class Storing(FakeNodes):
         broker.work(lambda one: one.set_result("xxx"))
         soon(lambda: "proxy" in results_of(broker).get("big", {}).get("value_error", ""))
 
+    def test_a_firewall_that_refuses_one_value_blocks_no_ack(self):
+        def firewall(call):
+            return "script" in str(call.get("results")) and {"status": 403}
+
+        broker = Broker(self, keeping(job("script"), job("good")), respond=firewall)
+        broker.work(lambda jobs: [one.set_result(one.name) for one in jobs] and None, "subscribe_batch")
+        soon(lambda: any(call["receipts"] == ["good"] for call in broker.of("ack")))
+        self.assertIn("403", results_of(broker)["script"]["value_error"])
+        self.assertEqual(results_of(broker)["good"]["value"], "good")
+
+    @mock.patch("fanfold._leases.VALUE_REFUSALS", 1)
+    def test_a_proxy_that_refuses_everything_costs_no_value(self):
+        def outage(_):
+            return not broker.takes and len(broker.of("ack")) < 5 and {"status": 404}
+
+        broker = Broker(self, keeping(job("a")), respond=outage)
+        broker.work(lambda one: one.set_result(7))
+        soon(lambda: len(broker.of("ack")) >= 5)
+        self.assertEqual(results_of(broker)["a"]["value"], 7)
+
+    def test_a_result_in_a_pickled_job_is_reported(self):
+        with self.assertLogs("fanfold") as logs:
+            pickle.loads(pickle.dumps(make_job(1))).set_result(7)
+        self.assertIn("a copy of job", str(logs.output))
+
     def test_a_repeated_ack_has_the_result(self):
         def refuse(call):
             if "first" in call.get("ack", call.get("receipts", ())):
@@ -108,6 +133,56 @@ class Waiting(FakeNodes):
         handle = self.handle(lambda _: problem(503, "unavailable"), lambda _: problem(429, "throttled"), last)
         self.assertEqual(handle.result(LIMIT), due())
         self.assertIn("q:0:0?identity=abc&wait=", last.call_args[0][0]["path"])
+
+    def test_an_absent_value_is_not_an_empty_list(self):
+        def rows() -> list[int]:
+            return [1]
+
+        client = self.fake(lambda call: succeeded(value=None) if "q:0:0" in call["path"] else succeeded())
+        task = Tasks(client).task(queue="q", name="rows")(rows)
+        self.assertEqual(task.from_ref("q:0:0").result(), [])
+        self.assertRaisesRegex(FanfoldError, "returned no value", task.from_ref("q:0:1").result)
+
+    def test_a_lookup_is_repeated_at_a_single_address(self):
+        node = mock.Mock(side_effect=[{"status": 502}, *[succeeded(value="2027-01-31")] * 9])
+        self.assertEqual(self.handle(node).result(0), due())
+
+    @mock.patch("fanfold._waits.MAX_REQUESTS", 1)
+    def test_the_time_in_the_queue_for_a_slot_does_not_count(self):
+        now = 0
+
+        async def slow_lookup(*_):
+            nonlocal now
+            await asyncio.sleep(0.005)
+            now += 0.005
+            return succeeded()
+
+        async def run():
+            async with AsyncFanfold(self.urls) as client:
+                return await asyncio.gather(*(client.wait("q:0:0", timeout=0) for _ in range(50)))
+
+        self.fake(lambda _: OPEN)
+        clock = mock.patch.multiple("fanfold._waits", LAST_LOOKUP=0.05, monotonic=lambda: now)
+        with clock, mock.patch("fanfold._waits.Waits._ask", slow_lookup):
+            self.assertEqual({one.ending for one in asyncio.run(run())}, {"succeeded"})
+
+    def test_a_handler_that_waits_for_its_own_queue_gets_one_warning(self):
+        broker = Broker(self, taken(job("a")), respond=lambda call: "path" in call and succeeded())
+        with self.assertLogs("fanfold") as logs:
+            broker.work(lambda _: [broker.queue.wait(name) for name in ("other:0:0", "q:0:0", "q:0:1")])
+            soon(broker.acked)
+        [warning] = [line for line in logs.output if "own queue" in line]
+        self.assertIn("handler of q ", warning)
+
+    def test_a_ref_is_checked_before_a_job_is_changed(self):
+        client = self.fake(lambda call: problem(404, "not_found") if "identity=old" in str(call) else OPEN)
+        self.assertRaisesRegex(FanfoldError, "not_found", client.retry, "q:0:0:old")
+        client.cancel("q:0:0:abc")
+        self.assertEqual([call["action"] for call in self.calls], ["cancel"])
+
+    def test_published_is_built_and_compared_without_a_ref(self):
+        client = self.fake(lambda _: {"results": [{"job": "q:0:0", "identity": "abc"}]})
+        self.assertEqual(client.publish("q", 1), Published("q:0:0", False))
 
     def silent_node(self):
         release = threading.Event()

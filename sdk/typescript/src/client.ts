@@ -8,7 +8,7 @@ import { BatchError, Outbox, type Published } from "./publisher.js";
 import { encodeSchedule, scheduleOf, schedulePath, type Schedule, type ScheduleOptions, type ShownSchedule } from "./schedules.js";
 import { onShutdown } from "./signals.js";
 import { Transport, type Connection } from "./transport.js";
-import { Waits, lookupPath, type WaitOptions } from "./waits.js";
+import { Waits, lookupPath, splitRef, type WaitOptions } from "./waits.js";
 import { jobPath, queuePath, withOptionNames } from "./wire.js";
 import { BadHandler, Worker, type BatchHandler, type BatchOptions, type Handler, type SubscribeOptions } from "./worker.js";
 
@@ -63,12 +63,14 @@ export class Fanfold {
   readonly #outboxes = new Map<string, Outbox>();
   /** Open enqueues of tasks. They reach an outbox only once their queue exists. */
   readonly #enqueues = new Set<Promise<unknown>>();
-  readonly #workers = new Map<Pick<Worker<unknown>, "stop" | "isCaller">, Promise<void>>();
+  readonly #workers = new Map<Pick<Worker<unknown>, "stop" | "isCaller" | "noteWait">, Promise<void>>();
 
   constructor(config: Config = {}) {
     const { traceparent, encode, ...connection } = checkOptions(config);
     this.#transport = new Transport(connection);
-    this.#waits = new Waits(connection);
+    this.#waits = new Waits(connection, (topic, group) => {
+      for (const worker of this.#workers.keys()) worker.noteWait(topic, group);
+    });
     this.#traceparent = traceparent;
     this.#encode = checkEncode(encode);
     internalsOf.set(this, { transport: this.#transport, waits: this.#waits, enqueues: this.#enqueues });
@@ -158,7 +160,7 @@ export class Fanfold {
   async cancel(name: string, options: { group?: string | undefined; running?: boolean | undefined } = {}): Promise<JobInfo> {
     const { group, running, ...rest } = checkOptions(options);
     refuseUnknown(rest);
-    const shown = await this.#changeJob(jobPath(name, "/cancel", group, running ? "running" : undefined));
+    const shown = await this.#changeJob(name, "/cancel", group, running ? "running" : undefined);
     // A cancelled job is not dead, even if the node cannot check the dead letters yet.
     return jobInfoOf({ ...shown, may_be_dead: false });
   }
@@ -167,7 +169,7 @@ export class Fanfold {
   async retry(name: string, options: { group?: string | undefined; republish?: boolean | undefined } = {}): Promise<JobInfo> {
     const { group, republish, ...rest } = checkOptions(options);
     refuseUnknown(rest);
-    return jobInfoOf(await this.#changeJob(jobPath(name, "/retry", group, republish ? "republish" : undefined)));
+    return jobInfoOf(await this.#changeJob(name, "/retry", group, republish ? "republish" : undefined));
   }
 
   /** Creates or updates a schedule that publishes `data` at each tick. It is safe to call at each start. */
@@ -249,8 +251,10 @@ export class Fanfold {
     this.#waits.close();
   }
 
-  #changeJob(path: string): Promise<ShownJob> {
-    return this.#transport.call("POST", path, undefined, { repeatable: false });
+  async #changeJob(ref: string, action: string, group: string | undefined, flag: string | undefined): Promise<ShownJob> {
+    const { name, identity } = splitRef(ref);
+    if (identity) await this.job(ref, { group }); // only a lookup checks the identity
+    return this.#transport.call("POST", jobPath(name, action, group, flag), undefined, { repeatable: false });
   }
 
   #describe(topic: string, options: Pick<QueueOptions, "group">): Promise<Description> {

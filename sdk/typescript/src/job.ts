@@ -74,8 +74,9 @@ export interface Job<T = unknown> {
   /**
    * Sets the value that is stored as JSON if this attempt succeeds. The queue needs `keepResults`.
    * If the value is too large or cannot be encoded, the job still succeeds, and its result has the reason.
+   * A delivered job always has it. It is optional so that a test can build a job without it.
    */
-  readonly setResult: (value: unknown) => void;
+  readonly setResult?: (value: unknown) => void;
 }
 
 /** The parts of a lease that a job uses. */
@@ -132,7 +133,7 @@ export class Delivery<T> implements Job<T> {
   }
 
   /** It is a getter, so that a handler can destructure its job. */
-  get setResult(): Job["setResult"] {
+  get setResult(): (value: unknown) => void {
     return (value) => (this.#lease.result ? this.#lease.result.setValue(value) : this.#lease.warnOfNoResults());
   }
 

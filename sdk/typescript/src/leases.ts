@@ -18,6 +18,11 @@ const MIN_EXTEND_PATIENCE_MS = 100;
 const URGENT_EXTENSIONS = 8;
 /** After so many failed requests a nack leaves out its stack trace, which a proxy may be refusing. */
 const DETAILS_WITHIN = 10;
+/**
+ * A proxy objects to an ack's values if it refuses them so many times both before and after it passes an extension.
+ * A proxy that refuses the extension too has an outage.
+ */
+const VALUE_REFUSALS = 3;
 /** Most handlers return within this time after a shutdown has begun, and need no extension that reports it. */
 const ANNOUNCE_AFTER_MS = 200;
 /** A take waits for its acks. So it carries only those whose partition has answered within this time. */
@@ -306,16 +311,24 @@ export class Leases {
   /** Sends the verdict that the leases share, until the broker accepts or refuses it. */
   async deliver(leases: Lease[], repeated: boolean): Promise<void> {
     let requests = 0;
+    let refusals = 0; // by a proxy, in a row
     for (let failures = 0; leases[0]?.verdict && !this.#closed; failures++) {
       const { action, ...fields } = leases[0].verdict;
       if (failures >= DETAILS_WITHIN) delete fields.error;
       const sending = leases;
+      let latest!: Request<{ results: Result[] }>;
       const response = await race(() => {
         requests++;
-        return this.#start(action, sending, fields);
+        latest = this.#start(action, sending, fields);
+        return latest;
       });
-      const tooLarge = response instanceof FanfoldError && response.code === "too_large";
-      if (tooLarge && leases.some((lease) => lease.result?.valueBytes)) return this.#deliverSmaller(leases, response.message, repeated);
+      const failed = response instanceof FanfoldError;
+      const refused = failed && response.code === "unavailable" && latest.status >= 400 && latest.status < 500;
+      refusals = refused ? refusals + 1 : 0;
+      if (failed && action === "ack" && leases.some((lease) => lease.result?.valueBytes)) {
+        if (response.code === "too_large" || refusals === 2 * VALUE_REFUSALS) return this.#deliverSmaller(leases, response.message, repeated);
+        if (refusals === VALUE_REFUSALS && !(await this.extend(leases.slice(0, 1)))) refusals = 0;
+      }
       const errors = this.#errorsOf(action, leases, response);
       for (const [i, lease] of leases.entries()) {
         if (!errors[i]?.temporary) this.settled(lease, errors[i], repeated || requests > 1);
@@ -325,7 +338,7 @@ export class Leases {
     }
   }
 
-  /** Sends each ack alone, and then without its value, so that a proxy's size limit cannot repeat a job. */
+  /** Sends each ack alone, and then without its value, so that a proxy's refusal cannot repeat a job. */
   async #deliverSmaller(leases: Lease[], refusal: string, repeated: boolean): Promise<void> {
     if (leases.length === 1) leases[0]!.result?.dropValue(refusal);
     for (const lease of leases) await this.deliver([lease], repeated);
@@ -347,8 +360,8 @@ export class Leases {
     void this.extend([lease]);
   }
 
-  /** Makes one attempt. If it is late, a tick makes another, without waiting for this one. */
-  async extend(leases: Lease[]): Promise<void> {
+  /** Makes one attempt, and returns whether it reached the broker. If it is late, a tick makes another, without waiting for this one. */
+  async extend(leases: Lease[]): Promise<boolean> {
     const sentAt = performance.now();
     const { attempts, intervalMs, taken, report } = leases[0]!;
     const shuttingDown = !report && leases.every((lease) => lease.reportsShutdown) ? true : undefined;
@@ -375,6 +388,7 @@ export class Leases {
         this.#extensionRefused(lease, report, error);
       }
     }
+    return !errors.every((error) => error?.temporary);
   }
 
   #extensionRefused(lease: Lease, report: Report | undefined, error: FanfoldError): void {

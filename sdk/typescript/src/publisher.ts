@@ -9,8 +9,11 @@ import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, withOptionNames
 export interface Published {
   /** The job's name, such as orders:0:17. */
   name: string;
-  /** The name with the job's identity, for `job`, `wait` and `task.fromRef`. It never matches a job of a recreated topic. */
-  ref: string;
+  /**
+   * The name with the job's identity, which never matches a job of a recreated topic. The client always sets it.
+   * It is optional and not enumerable, so that tests can fake and compare a result without it.
+   */
+  ref?: string;
   /**
    * True if the queue with the topic's name already had a job with this id, so that this one will not run.
    * Undefined if that job may come from an earlier, uncertain attempt of this same call.
@@ -229,7 +232,7 @@ export class Outbox {
     if (result.warning) this.transport.warnSeldom(`publish to ${this.topic}: ${withOptionNames(result.warning)}`);
     if (result.error) this.#failed(message, errorOf(result.error));
     else if (result.job === undefined) this.#finish(message, new FanfoldError("uncertain", `publish to ${this.topic}: the job may be stored, but ${brokerTooOld().message}`));
-    else this.#finish(message, { name: result.job, ref: result.identity ? `${result.job}:${result.identity}` : result.job, duplicate });
+    else this.#finish(message, publishedOf(result.job, result.identity, duplicate));
   }
 
   #failed(message: Pending, error: FanfoldError): void {
@@ -267,4 +270,8 @@ export class Outbox {
     this.#pending.delete(message);
     message.resolve(result);
   }
+}
+
+function publishedOf(name: string, identity: string | undefined, duplicate: boolean | undefined): Published {
+  return Object.defineProperty({ name, duplicate }, "ref", { value: identity ? `${name}:${identity}` : name, writable: true });
 }

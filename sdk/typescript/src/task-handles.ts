@@ -13,6 +13,8 @@ export type AsJson<T> = T extends { toJSON(): infer Json } ? Json : T extends ob
 
 /** The job of an enqueued task. */
 export interface Enqueued<Result = unknown> extends Published {
+  /** A string from which `task.fromRef` rebuilds this handle in any process. */
+  ref: string;
   /**
    * Waits for the job to end, and returns the task's return value. The queue needs `keepResults`.
    * It throws JobDead, NoResult, ValueNotStored or WaitTimeout.
@@ -20,7 +22,8 @@ export interface Enqueued<Result = unknown> extends Published {
   readonly result: (options?: WaitOptions) => Promise<AsJson<Result>>;
 }
 
-export function handleOf<Result>(waits: Waits, task: string, job: Published): Enqueued<Result> {
+export function handleOf<Result>(waits: Waits, task: string, published: Published): Enqueued<Result> {
+  const job = { ...published, ref: published.ref ?? published.name };
   const result = async (options: WaitOptions = {}) => {
     if (typeof options === "number") throw new TypeError("pass the timeout as an option, as in result({ timeout: 30_000 })");
     if (splitRef(job.ref).identity === RECORDED) throw new TypeError("a recorded task does not run, so it has no result; use startBroker");

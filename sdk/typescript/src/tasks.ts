@@ -281,7 +281,7 @@ export class Tasks {
 /** Makes a task's return value the job's result, before middleware can replace it. */
 async function keepResult(job: Job, returned: unknown): Promise<unknown> {
   const value = await returned;
-  if (value !== undefined && !isError(value)) job.setResult(value);
+  if (value !== undefined && !isError(value)) job.setResult?.(value);
   return value;
 }
 

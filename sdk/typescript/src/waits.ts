@@ -50,6 +50,10 @@ interface Wait {
   path: (waitMs: number) => string;
   deadline: number;
   requests: OpenRequests;
+  /** When it got a slot, not counting retries after the deadline. It is Infinity while the wait is queued. */
+  slotAt: number;
+  /** The error of the latest request. */
+  failure?: FanfoldError | undefined;
   /** The caller has left. */
   ended: boolean;
 }
@@ -57,14 +61,15 @@ interface Wait {
 /** It has its own transport, so that waits cannot change the node or the timing of publishers and workers. */
 export class Waits {
   readonly #transport: Transport;
-  readonly #nodes: number;
+  /** The waits that need a slot, oldest first, each with the function that resumes it. */
+  readonly #queued = new Map<Wait, () => void>();
+  #respondedAt = -Infinity;
   #longPolls = 0;
   #requests = 0;
   #closed = false;
 
-  constructor(connection: Connection) {
+  constructor(connection: Connection, private readonly onWait: (topic: string, group: string | undefined) => void) {
     this.#transport = new Transport(connection);
-    this.#nodes = connection.urls?.length ?? 1;
   }
 
   /** Returns the broker's description of the job, once that has an ending. */
@@ -75,18 +80,25 @@ export class Waits {
     if (withinMs !== Infinity) checkInteger("timeout", withinMs, 0, MAX_TIMER_MS);
     signal?.throwIfAborted();
     const { name } = splitRef(ref);
-    const wait: Wait = { name, path: (ms) => lookupPath(ref, group, ms), deadline: performance.now() + withinMs, requests: new OpenRequests(), ended: false };
+    if (withinMs > 0) this.onWait(name.split(":")[0]!, group);
+    const wait: Wait = { name, path: (ms) => lookupPath(ref, group, ms), deadline: performance.now() + withinMs, requests: new OpenRequests(), slotAt: -Infinity, ended: false };
     let interrupt!: (reason: unknown) => void;
     const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
     const onAbort = () => interrupt(signal?.reason);
-    const onSilence = () => interrupt(new WaitTimeout(name, "the broker has not responded"));
+    const onSilence = () => {
+      // The time in the queue for a slot does not count while the broker responds to other waits.
+      const leftMs = Math.min(wait.slotAt, this.#respondedAt) + LAST_LOOKUP_MS - performance.now();
+      if (leftMs > 0) timer = setPatientTimeout(onSilence, leftMs);
+      else interrupt(new WaitTimeout(name, wait.failure?.message ?? "the broker has not responded"));
+    };
     if (signal) setMaxListeners(0, signal); // the waits for a batch share one
     signal?.addEventListener("abort", onAbort);
-    const timer = withinMs === Infinity ? undefined : setPatientTimeout(onSilence, withinMs + LAST_LOOKUP_MS);
+    let timer = withinMs === Infinity ? undefined : setPatientTimeout(onSilence, withinMs + LAST_LOOKUP_MS);
     try {
       return await Promise.race([this.#poll(wait), interrupted]);
     } finally {
       wait.ended = true;
+      this.#queued.delete(wait);
       wait.requests.cancelAll();
       clearInterval(timer);
       signal?.removeEventListener("abort", onAbort);
@@ -100,20 +112,20 @@ export class Waits {
 
   async #poll(wait: Wait): Promise<ShownJob> {
     let rounds = 0; // since the last long poll that lasted
-    let failures = 0;
     while (!wait.ended) {
+      await this.#takeSlot(wait);
       const startedAt = performance.now();
-      const response = await this.#ask(wait);
-      if (wait.ended || this.#closed) break;
+      const response = await this.#ask(wait).finally(() => this.#releaseSlot());
+      if (!response || wait.ended || this.#closed) break;
       const leftMs = wait.deadline - performance.now();
       if (response instanceof FanfoldError) {
         this.#failed(response);
-        failures++;
-        if (leftMs <= 0 && failures >= this.#nodes) throw new WaitTimeout(wait.name, response.message);
-      } else if (response?.ending) {
-        return response;
-      } else if (response && leftMs <= 0) {
-        throw new WaitTimeout(wait.name, [`its state is ${response.state}`, ...(response.notes ?? [])].join("; "));
+        wait.failure = response;
+      } else {
+        this.#respondedAt = performance.now();
+        wait.failure = undefined;
+        if (response.ending) return response;
+        if (leftMs <= 0) throw new WaitTimeout(wait.name, [`its state is ${response.state}`, ...(response.notes ?? [])].join("; "));
       }
       rounds = performance.now() - startedAt >= LONG_POLL_MS ? 0 : rounds + 1;
       await backoff(rounds, leftMs > 0 ? leftMs : Infinity);
@@ -121,12 +133,30 @@ export class Waits {
     throw new FanfoldError("closed", "the client is closed");
   }
 
-  /** Returns nothing if too many requests are open. */
-  async #ask({ path, deadline, requests }: Wait): Promise<ShownJob | FanfoldError | undefined> {
-    if (this.#requests >= MAX_REQUESTS) return undefined;
+  async #takeSlot(wait: Wait): Promise<void> {
+    if (wait.slotAt < wait.deadline) wait.slotAt = Infinity;
+    if (this.#requests < MAX_REQUESTS) this.#requests++;
+    else await new Promise<void>((resume) => this.#queued.set(wait, resume));
+    wait.slotAt = Math.min(wait.slotAt, performance.now());
+  }
+
+  /** Passes the slot to the oldest queued wait, if there is one. */
+  #releaseSlot(): void {
+    const [oldest] = this.#queued;
+    if (oldest) {
+      const [wait, resume] = oldest;
+      this.#queued.delete(wait);
+      resume();
+    } else {
+      this.#requests--;
+    }
+  }
+
+  /** Returns nothing if the caller has left. */
+  async #ask({ path, deadline, requests, ended }: Wait): Promise<ShownJob | FanfoldError | undefined> {
+    if (ended) return undefined;
     const isLong = this.#longPolls < MAX_LONG_POLLS;
     const heldUntil = isLong ? Math.min(deadline, performance.now() + LONG_POLL_MS) : -Infinity;
-    this.#requests++;
     if (isLong) this.#longPolls++;
     try {
       return await race(() => {
@@ -134,7 +164,6 @@ export class Waits {
         return requests.add(this.#transport.start<ShownJob>("GET", path(waitMs), { waitMs, lateAfterMs: CALL_LATE_MS }));
       });
     } finally {
-      this.#requests--;
       if (isLong) this.#longPolls--;
     }
   }

@@ -62,6 +62,7 @@ export class BadHandler extends TypeError {}
 /** One subscription. It has one take at a time, for all free handlers. */
 export class Worker<T> implements Participant {
   markedEndedAt = -Infinity;
+  readonly #group: string;
   readonly #concurrency: number;
   readonly #batchSize: number;
   readonly #decode: Decode<T> | undefined;
@@ -84,6 +85,7 @@ export class Worker<T> implements Participant {
   #stuckMs = 0;
   #failure: Error | undefined;
   #stopping = false;
+  #warnedOfWait = false;
   #onFree = () => {};
   #onStop = () => {};
 
@@ -104,6 +106,7 @@ export class Worker<T> implements Participant {
     this.#batchSize = checkInteger("batchSize", batchSize, 1, MAX_BATCH);
     this.#graceMs = checkInteger("grace", grace, 0, MAX_TIMER_MS);
     this.#decode = decode;
+    this.#group = group ?? topic;
     this.#leases = new Leases(transport, topic, path);
     this.#takes = new Takes(transport, topic, path, this.#leases, (leases) => this.#start(leases));
   }
@@ -126,6 +129,13 @@ export class Worker<T> implements Participant {
   /** Whether the caller is one of the running handlers. */
   isCaller(): boolean {
     return this.#calls.has(currentCall.getStore() ?? []);
+  }
+
+  /** Warns once if one of the handlers waits for a job of its own queue. */
+  noteWait(topic: string, group = topic): void {
+    if (this.#warnedOfWait || topic !== this.topic || group !== this.#group || !this.isCaller()) return;
+    this.#warnedOfWait = true;
+    this.transport.warn(`a handler of ${topic} waits for a job of its own queue, which deadlocks once all handlers wait; put that job in another queue`);
   }
 
   runsMarkedJob(): boolean {

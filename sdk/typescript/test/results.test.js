@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Tasks } from "../dist/index.js";
 import { recordTasks } from "../dist/testing.js";
 import { broker, fake, job, limit, never, ok, problem, soon, taken } from "./fake.js";
@@ -57,7 +58,7 @@ test("a repeated ack has the result", limit, async (t) => {
 });
 
 test("each ending has its error", limit, async (t) => {
-  for (const [response, expected] of [
+  const cases = [
     [{ ...open, ending: "dead", last_failure: "no paper" }, /^JobDead.*no paper/],
     [{ ...open, ending: "no_result", notes: ["expired"] }, /^NoResult.*expired/],
     [succeeded({ value_error: "too large" }), /^ValueNotStored.*too large/],
@@ -66,10 +67,11 @@ test("each ending has its error", limit, async (t) => {
     [never, /^WaitTimeout.*not responded/],
     [succeeded({ task: "other" }), /not a job of task/],
     [problem(400, "invalid", { detail: 'there is no parameter "wait" here' }), /Fanfold 0.7/],
-  ]) {
+  ];
+  await Promise.all(cases.map(async ([response, expected]) => {
     const { queue } = await fake(t, () => response);
     await assert.rejects(handleAt(queue).result({ timeout: 0 }), expected);
-  }
+  }));
 });
 
 test("a wait moves on until the job has ended, and publishes stay at their node", limit, async (t) => {
@@ -105,4 +107,50 @@ test("handles that cannot wait say why", limit, async (t) => {
   await recordTasks(tasks, async () => assert.rejects((await task.enqueue({})).result(), /recorded task/));
   await assert.rejects(task.fromRef("q:0:0").result(30), /timeout: 30_000/);
   assert.throws(() => task.fromRef("secrets:0:0:abc"), { code: "not_found" });
+});
+
+test("a firewall that refuses one value blocks no ack", limit, async (t) => {
+  const { queue, calls, of } = await broker(t, [keeping(job("script"), job("good"))], (call) => call.results?.[0].value === "script" && { status: 403 });
+  void queue.subscribeBatch("q", (jobs) => jobs.forEach((one) => one.setResult(one.name)));
+  await soon(() => of("ack").some(({ receipts }) => receipts[0] === "good"));
+  assert.match(resultsOf(calls).script.value_error, /403/);
+  assert.equal(resultsOf(calls).good.value, "good");
+});
+
+test("a proxy that refuses everything costs no value", limit, async (t) => {
+  const takes = [keeping(job("a"))];
+  const { queue, calls, of } = await broker(t, takes, () => takes.length === 0 && of("ack").length < 7 && { status: 404 });
+  void queue.subscribe("q", (one) => one.setResult(7));
+  await soon(() => of("ack").length >= 7);
+  assert.equal(resultsOf(calls).a.value, 7);
+});
+
+test("a lookup is repeated at a single address", limit, async (t) => {
+  const { queue } = await fake(t, (_, count) => (count === 1 ? { status: 502 } : succeeded({ value: 7 })));
+  assert.equal(await handleAt(queue).result({ timeout: 0 }), 7);
+});
+
+test("lookups beyond the limit of requests all get their turn", limit, async (t) => {
+  const { queue } = await fake(t, () => sleep(800, succeeded())); // a slow node, which needs over five seconds for all of them
+  const jobs = await Promise.all(Array.from({ length: 1000 }, () => queue.wait("q:0:0", { timeout: 0 })));
+  assert.ok(jobs.every(({ ending }) => ending === "succeeded"));
+});
+
+test("a handler that waits for its own queue gets one warning", limit, async (t) => {
+  const { queue, acked, warnings } = await broker(t, [taken(job("a"))], (call) => call.identity && succeeded());
+  void queue.subscribe("q", () => Promise.all(["other", "q", "q"].map((topic) => queue.wait(`${topic}:0:0:abc`))));
+  await soon(() => acked().length > 0);
+  assert.deepEqual(warnings.join().match(/handler of \w+ waits/g), ["handler of q waits"]);
+});
+
+test("a ref is checked before a job is changed", limit, async (t) => {
+  const { queue, calls } = await fake(t, (call) => (call.identity === "old" ? problem(404, "not_found") : open));
+  await assert.rejects(queue.retry("q:0:0:old"), { code: "not_found" });
+  await queue.cancel("q:0:0:abc");
+  assert.deepEqual(calls.filter(({ identity }) => !identity), [{ action: "cancel" }]);
+});
+
+test("a published job is compared without its ref", limit, async (t) => {
+  const { queue } = await fake(t, () => ({ results: [{ job: "q:0:0", identity: "abc" }] }));
+  assert.deepEqual(await queue.publish("q", 1), { name: "q:0:0", duplicate: false });
 });

@@ -1,5 +1,5 @@
 // This file is only compiled, by `npm run lint`. It fails if one of the mistakes is accepted.
-import type { Tasks, Transaction } from "../src/index.js";
+import type { Fanfold, Job, Tasks, Transaction } from "../src/index.js";
 
 interface Email {
   to: string;
@@ -34,3 +34,7 @@ export async function results(tasks: Tasks): Promise<[string, number, string[]]>
   const many = await tasks.enqueueBatch([{ to: "ada" }].map(send.prepare));
   return [(await sent.result()).at, await counted.result(), await Promise.all(many.map(async (one) => (await one.result()).at))];
 }
+
+// Test doubles need neither `ref` nor `setResult`.
+export const publish: Fanfold["publish"] = async () => ({ name: "q:0:0", duplicate: false });
+export const handBuilt = (job: Omit<Job, "setResult">): Job => job;

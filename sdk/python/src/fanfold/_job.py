@@ -123,7 +123,9 @@ class Job(Generic[T]):
 
         If the value is too large or cannot be encoded, the job still succeeds, and its result has the reason.
         """
-        if self._lease.result:
+        if self._lease.is_copy:
+            log.warning("set_result has no effect on a copy of job %s; call it in the handler's process", self.name)
+        elif self._lease.result:
             self._lease.result = encode_result(self.name, value)
         else:
             _warn_once_of_no_results(self.name.partition(":")[0])

@@ -41,6 +41,9 @@ MAX_OPEN_FAILURES = 8
 MAX_QUEUED_FAILURES = 64
 # After so many failed requests a nack leaves out its stack trace, which a proxy may be refusing.
 DETAILS_WITHIN = 10
+# A proxy objects to an ack's values if it refuses them so many times both before and after it passes an extension.
+# A proxy that refuses the extension too has an outage.
+VALUE_REFUSALS = 3
 # Most handlers return within this time after a shutdown has begun, and need no extension that reports it.
 ANNOUNCE_AFTER = 0.2
 # A signal to a process group can make a handler fail this much sooner than the worker gets the signal.
@@ -130,6 +133,10 @@ class Lease:
         self.repeats_ack = False  # it only carries the receipt of an earlier success
         self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
+        self.is_copy = False  # it was pickled, as for a process pool, so the worker does not see its changes
+
+    def __setstate__(self, state: Json) -> None:
+        vars(self).update(state, is_copy=True)
 
     @property
     def given_up(self) -> FanfoldError | None:
@@ -294,20 +301,28 @@ class Leases:
         """Sends the verdict that the leases share, until the broker accepts or refuses it."""
         failures = 0
         requests = 0
+        refusals = 0  # by a proxy, in a row
+        latest: Request | None = None
 
         def start(verdict: Verdict) -> Request:
-            nonlocal requests
+            nonlocal requests, latest
             requests += 1
-            return self._start(leases, **verdict._asdict())
+            latest = self._start(leases, **verdict._asdict())
+            return latest
 
         while leases and (verdict := leases[0].verdict) and not self._closed:
             if failures >= DETAILS_WITHIN:
                 verdict = verdict._replace(error=None)
             response = await race(partial(start, verdict))
-            too_large = isinstance(response, FanfoldError) and response.code == "too_large"
-            if too_large and any(lease.result and lease.result.value for lease in leases):
-                await self._deliver_smaller(leases, str(response), repeated)
-                return
+            code = response.code if isinstance(response, FanfoldError) else None
+            refused = code == "unavailable" and latest and 400 <= latest.status < 500
+            refusals = refusals + 1 if refused else 0
+            if code and verdict is ACK and any(lease.result and lease.result.value for lease in leases):
+                if code == "too_large" or refusals == 2 * VALUE_REFUSALS:
+                    await self._deliver_smaller(leases, str(response), repeated)
+                    return
+                if refusals == VALUE_REFUSALS and not await self.extend(leases[:1]):
+                    refusals = 0
             errors = self._errors(leases, verdict.action, response)
             for lease, error in zip(leases, errors, strict=True):
                 if not (error and error.temporary):
@@ -318,7 +333,7 @@ class Leases:
                 failures += 1
 
     async def _deliver_smaller(self, leases: list[Lease], refusal: str, repeated: bool) -> None:
-        """Sends each ack alone, and then without its value, so that a proxy's size limit cannot repeat a job."""
+        """Sends each ack alone, and then without its value, so that a proxy's refusal cannot repeat a job."""
         for lease in leases:
             if len(leases) == 1 and lease.result:
                 lease.result = without_value(lease.name, refusal, lease.result.duration_ms)
@@ -366,8 +381,8 @@ class Leases:
         lease.report = report
         spawn(self.extend([lease]))
 
-    async def extend(self, leases: list[Lease]) -> None:
-        """Makes one attempt. If it is late, another is due, without waiting for this one."""
+    async def extend(self, leases: list[Lease]) -> bool:
+        """Makes one attempt, and returns whether it reached the broker. If it is late, another is due meanwhile."""
         sent_at = monotonic()
         late_after = self._transport.late_after("extend")
         if leases[0].attempts < URGENT_EXTENSIONS:
@@ -403,6 +418,7 @@ class Leases:
                     lease.extend_at = lease.confirmed_at + lease.interval
             elif not error.temporary:
                 self._extension_refused(lease, report, error)
+        return not all(error and error.temporary for error in errors)
 
     def _extension_refused(self, lease: Lease, report: Report | None, error: FanfoldError) -> None:
         if report == "not_alone" and error.code in ("invalid", "conflict"):

@@ -10,7 +10,7 @@ from ._log import log
 from ._publisher import BatchError, Outbox, Pending, Published
 from ._schedules import Schedule, schedule_of, schedule_path
 from ._transport import Config, Transport
-from ._waits import Waits, lookup_path
+from ._waits import Waits, lookup_path, split_ref
 from ._wire import FanfoldError, queue_path
 from ._worker import Worker, current_worker
 
@@ -40,8 +40,6 @@ class Advice:
 
 
 def _job_path(name: str, action: str, group: str | None, **flags: bool) -> str:
-    if not isinstance(name, str) or not name:
-        raise TypeError(f"name is {name!r}; it must be the name of a job, such as orders:0:17")
     query = {flag: "true" for flag, value in flags.items() if value}
     if group is not None:
         query["group"] = group
@@ -73,7 +71,10 @@ class Session:
     async def job(self, name: str, group: str | None) -> JobInfo:
         return job_info_of(await self.transport.call("GET", lookup_path(name, group)))
 
-    async def change_job(self, name: str, action: str, group: str | None, **flags: bool) -> JobInfo:
+    async def change_job(self, ref: str, action: str, group: str | None, **flags: bool) -> JobInfo:
+        name, identity = split_ref(ref)
+        if identity:  # only a lookup checks it
+            await self.job(ref, group)
         path = _job_path(name, action, group, **flags)
         shown = await self.transport.call("POST", path, repeatable=False)
         if action == "/cancel":  # a cancelled job is not dead, even if the node cannot check the dead letters yet

@@ -175,7 +175,11 @@ class Enqueued(Generic[R_co]):
         value = value_of(job_info_of(shown))
         task = self._owner()._tasks.get(self.task)
         try:
-            return task._returns().decode(value) if task else value
+            decoded = task._returns().decode(value) if task else value
+            # A null from Go is an empty collection, but an absent value is not.
+            if decoded is not None and "value" not in shown["result"]:
+                raise Mismatch("the task returned no value")
+            return decoded
         except Mismatch as error:
             problem = f'its value does not have the return type of task "{self.task}": {error}'
             raise FanfoldError("undecodable", f"job {self.name} has succeeded, but {problem}") from None

@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from dataclasses import dataclass
 from urllib.parse import quote, urlencode
 
 from ._background import spawn
@@ -9,6 +10,7 @@ from ._clock import monotonic, sleep
 from ._requests import Request, race
 from ._transport import CALL_LATE, Config, Transport, pause_after
 from ._wire import Duration, FanfoldError, Json, duration, not_negative, seconds
+from ._worker import current_worker
 
 LONG_POLL = 10.0  # the broker allows more, but a frozen node is noticed only after this time
 LAST_LOOKUP = 5.0  # how long a wait outlasts its timeout if the broker has not responded
@@ -40,50 +42,68 @@ def lookup_path(ref: str, group: str | None, wait: float | None = None) -> str:
     return f"/v1/jobs/{quote(name, safe='')}?{urlencode(given, quote_via=quote)}".removesuffix("?")
 
 
+@dataclass
+class _Wait:
+    ref: str
+    group: str | None
+    deadline: float
+    slot_at: float = -math.inf  # when it got a slot, not counting retries after the deadline; infinite while queued
+    failure: FanfoldError | None = None  # of the latest request
+
+
 class Waits:
     """It has its own transport, so that waits cannot change the node or the timing of publishers and workers."""
 
     def __init__(self, config: Config) -> None:
         self.transport = Transport(config)
         self._long_polls = 0
-        self._requests = 0
+        self._slots = asyncio.Semaphore(MAX_REQUESTS)
+        self._responded_at = -math.inf
 
     async def wait(self, ref: str, group: str | None, timeout: Duration | None) -> Json:
         """Returns the broker's description of the job, once that has an ending."""
         within = math.inf if timeout is None else seconds("timeout", not_negative(timeout))
-        polling = spawn(self._poll(ref, group, monotonic() + within))
+        name = split_ref(ref)[0]
+        if within > 0 and (worker := current_worker.get()):
+            worker.note_wait(name.partition(":")[0], group)
+        wait = _Wait(ref, group, monotonic() + within)
+        polling = spawn(self._poll(wait))
         try:
-            await asyncio.wait([polling], timeout=None if timeout is None else within + LAST_LOOKUP)
-            if not polling.done():
-                raise WaitTimeout(split_ref(ref)[0], "the broker has not responded")
+            while not polling.done():
+                # The time in the queue for a slot does not count while the broker responds to other waits.
+                left = max(wait.deadline, min(wait.slot_at, self._responded_at)) + LAST_LOOKUP - monotonic()
+                if left <= 0:
+                    raise WaitTimeout(name, str(wait.failure or "the broker has not responded")) from wait.failure
+                await asyncio.wait([polling], timeout=None if timeout is None else left)
             return polling.result()
         finally:
             polling.cancel()
 
-    async def _poll(self, ref: str, group: str | None, deadline: float) -> Json:
+    async def _poll(self, wait: _Wait) -> Json:
         rounds = 0  # since the last long poll that lasted
-        failures = 0
         while True:
-            started_at = monotonic()
-            response = await self._ask(ref, group, deadline)
-            left = deadline - monotonic()
+            if wait.slot_at < wait.deadline:
+                wait.slot_at = math.inf
+            async with self._slots:
+                started_at = monotonic()
+                wait.slot_at = min(wait.slot_at, started_at)
+                response = await self._ask(wait.ref, wait.group, wait.deadline)
+            left = wait.deadline - monotonic()
             if isinstance(response, FanfoldError):
                 self._failed(response)
-                failures += 1
-                if left <= 0 and failures >= len(self.transport.config.urls):
-                    raise WaitTimeout(split_ref(ref)[0], str(response)) from response
-            elif response and response.get("ending"):
-                return response
-            elif response and left <= 0:
-                detail = "; ".join([f"its state is {response['state']}", *response.get("notes", ())])
-                raise WaitTimeout(response["job"], detail)
+                wait.failure = response
+            else:
+                self._responded_at = monotonic()
+                wait.failure = None
+                if response.get("ending"):
+                    return response
+                if left <= 0:
+                    detail = "; ".join([f"its state is {response['state']}", *response.get("notes", ())])
+                    raise WaitTimeout(response["job"], detail)
             rounds = 0 if monotonic() - started_at >= LONG_POLL else rounds + 1
             await sleep(min(pause_after(rounds), left) if left > 0 else pause_after(rounds))
 
-    async def _ask(self, ref: str, group: str | None, deadline: float) -> Json | FanfoldError | None:
-        """Returns None if too many requests are open."""
-        if self._requests >= MAX_REQUESTS:
-            return None
+    async def _ask(self, ref: str, group: str | None, deadline: float) -> Json | FanfoldError:
         is_long = self._long_polls < MAX_LONG_POLLS
         held_until = min(deadline, monotonic() + LONG_POLL) if is_long else -math.inf
 
@@ -91,12 +111,10 @@ class Waits:
             wait = max(held_until - monotonic(), 0)  # so the copy of a late request gets its response at once
             return self.transport.start("GET", lookup_path(ref, group, wait), wait=wait, late_after=CALL_LATE)
 
-        self._requests += 1
         self._long_polls += is_long
         try:
             return await race(start)
         finally:
-            self._requests -= 1
             self._long_polls -= is_long
 
     def _failed(self, error: FanfoldError) -> None:

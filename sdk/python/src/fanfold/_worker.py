@@ -112,6 +112,8 @@ class Worker:
         self.paused = False  # its process is blocked or is being replaced, so it starts no jobs
         self._transport = transport
         self._topic = topic
+        self._group = group or topic
+        self._warned_of_wait = False
         self._concurrency = _count("concurrency", concurrency, 100_000)
         self._batch_size = 1 if batch_size is None else _count("batch_size", batch_size, MAX_BATCH)
         self._grace = math.inf if grace is None else seconds("grace", grace)
@@ -141,6 +143,16 @@ class Worker:
         self._observer = observer.get() if loop else None
         if self._observer:
             self._observer.attach(self)
+
+    def note_wait(self, topic: str, group: str | None) -> None:
+        """Warns once if the queue for whose job a handler waits is the handler's own."""
+        if (topic, group or topic) == (self._topic, self._group) and not self._warned_of_wait:
+            self._warned_of_wait = True
+            log.warning(
+                "a handler of %s waits for a job of its own queue, which deadlocks once all handlers wait; "
+                "put that job in another queue",
+                topic,
+            )
 
     def stop(self, at_once: bool = False) -> None:
         self._stopping = True

@@ -151,3 +151,23 @@ func TestInvalidFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestPublishedLatenciesHaveAtLeastFiveRounds(t *testing.T) {
+	latency := &workload{plots: []string{p50, p99}}
+	throughput := &workload{plots: []string{recordsPerSecond}}
+	for flags, want := range map[string][2]int{
+		"":                 {5, 3},
+		"-publish -runs 2": {5, 2},
+		"-publish -runs 7": {7, 7},
+		"-runs 2":          {2, 2},
+		"-quick":           {1, 1},
+	} {
+		o, err := parse(strings.Fields(flags))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := [2]int{o.settingsFor(latency).runs, o.settingsFor(throughput).runs}; got != want {
+			t.Errorf("with %q, latency and throughput have %v rounds, want %v", flags, got, want)
+		}
+	}
+}

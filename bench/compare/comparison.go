@@ -221,6 +221,10 @@ const (
 	usualRound = 2 * time.Second
 )
 
+// latencyRuns is the least number of rounds for a latency, because one stall of the disk decides a round's p99.
+// Only a run that is not published can ask for fewer.
+const latencyRuns = 5
+
 // settingsFor fills in the number and the length of a workload's rounds.
 func (o *options) settingsFor(w *workload) settings {
 	s := o.settings
@@ -229,6 +233,9 @@ func (o *options) settingsFor(w *workload) settings {
 	if o.workloads == "published" {
 		// A round of a slow workload takes minutes. -runs 2 is meant to shorten the run, not to repeat those.
 		s.runs = cmp.Or(w.runs, s.runs)
+	}
+	if slices.Contains(w.plots, p99) && (o.runs == 0 || o.publish) {
+		s.runs = max(s.runs, latencyRuns)
 	}
 	return s
 }

@@ -24,7 +24,7 @@ var readmeRows = []headlineRow{
 	{"stream", []string{mbPerSecond}, "A stream with a writer and a reader: MB/s"},
 	{"stream-latency", []string{p50, p99}, "From writer to reader at 1,000 records/s: median / p99 in ms"},
 	{"jobs-cluster", []string{recordsPerSecond}, "Three nodes, a queue with 64 publishers and 64 workers: jobs/s"},
-	{"jobs-latency-cluster", []string{p50, p99}, "Three nodes, from publisher to worker at 1,000 jobs/s: median / p99 in ms"},
+	{"jobs-latency-cluster", []string{p50, p99, p999}, "Three nodes, from publisher to worker at 1,000 jobs/s: median / p99 / p99.9 in ms"},
 	{"perftest-cluster", []string{recordsPerSecond}, "Three nodes, AMQP with 32 publishers and 32 consumers: messages/s"},
 }
 
@@ -56,12 +56,29 @@ func (p *report) readme(page string) string {
 	}
 	s := p.sections[0]
 	text := fmt.Sprintf("%s\nMedians of %s of %g s, with messages of 1 KiB, on %d cores that brokers and clients share. One node, unless a row says three.\n",
-		grid, units.Plural(int64(len(s.values(fanfold, s.plots[0]))), "round"), s.RoundSeconds, s.Machine.Cores)
+		grid, p.readmeRounds(), s.RoundSeconds, s.Machine.Cores)
 	text += "Publishers and workers run at the same time. Queues use each broker's own Go library, of which only Fanfold's batches. Streams use franz-go, and AMQP uses RabbitMQ's PerfTest.\n"
 	if strings.Contains(grid, notWarm) {
 		text += "A broker in Java that is marked \"not warm\" was still compiling, and would get faster.\n"
 	}
 	return text + "Take close figures as equal. `" + wholeRun + " -workloads readme` measures them on your machine.\n"
+}
+
+// readmeRounds describes how many rounds the README's rows have. At least one row must have results.
+func (p *report) readmeRounds() string {
+	var counts []int
+	for _, row := range readmeRows {
+		for _, s := range p.sections {
+			if s.name == row.workload {
+				counts = append(counts, len(s.values(fanfold, row.metrics[0])))
+			}
+		}
+	}
+	text := units.Plural(int64(slices.Max(counts)), "round")
+	if slices.Min(counts) < slices.Max(counts) {
+		return fmt.Sprintf("%d to %s", slices.Min(counts), text)
+	}
+	return text
 }
 
 const notWarm = " (not warm)"

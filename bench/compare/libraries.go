@@ -18,6 +18,11 @@ var libraryWorkloads = []workload{
 	libraryWorkload("typescript", "One Node.js process with 64 handlers empties a queue: Fanfold's library, and BullMQ on Redis", redis, "node", "js/jobs.mjs"),
 	libraryWorkload("python", "One Python worker with 64 handlers empties a queue: Fanfold's library, and Celery on RabbitMQ", rabbitmqClassic, "venv/bin/python", "jobs.py"),
 	libraryWorkload("python-tasks", "Two Python processes with 32 threads each run named tasks: Fanfold's worker, and Celery on RabbitMQ", rabbitmqClassic, "venv/bin/python", "tasks.py"),
+	{
+		name: "library-typescript-latency", title: "Three nodes: 200 jobs a second of 1 KiB, from a TypeScript publisher to one of 8 handlers",
+		systems: []string{fanfold}, nodes: clusterSize, duration: 10 * time.Second, bare: true, plots: []string{p50, p99, p999},
+		setUp: func(t *turn) error { return t.installPrograms("typescript") }, run: typeScriptLatency,
+	},
 }
 
 // fewestJobs is the size of the first run, which finds out how many jobs fill a round.
@@ -69,19 +74,39 @@ func (t *turn) emptyQueue(interpreter, program string) (measured, error) {
 		url = "amqp://" + t.server.address
 	}
 	jobs := max(fewestJobs, int(t.kept.rate*t.settings.duration.Seconds()))
+	err := t.runProgram([]string{interpreter, program, url, t.topic, strconv.Itoa(jobs)}, &t.kept.rate)
+	return measured{Values: sample{recordsPerSecond: t.kept.rate}}, err
+}
+
+// typeScriptLatency runs latency.mts with the addresses of all nodes.
+func typeScriptLatency(t *turn) (measured, error) {
+	var urls []string
+	for _, n := range t.server.nodes {
+		urls = append(urls, "http://"+local(n.httpPort))
+	}
+	warmup := strconv.FormatInt(4*t.settings.warmup.Milliseconds(), 10)
+	duration := strconv.FormatInt(t.settings.duration.Milliseconds(), 10)
+	command := []string{"node", "js/latency.mjs", strings.Join(urls, ","), t.topic, warmup, duration}
+	var ms [3]float64
+	err := t.runProgram(command, &ms[0], &ms[1], &ms[2])
+	return measured{Values: sample{p50: ms[0], p99: ms[1], p999: ms[2]}}, err
+}
+
+// runProgram runs an interpreter with a program and its arguments, and scans the numbers that it prints into figures.
+func (t *turn) runProgram(command []string, figures ...any) error {
 	ctx, cancel := context.WithTimeout(t.ctx, turnWithin+10*t.settings.duration)
 	defer cancel()
 	var messages strings.Builder
-	cmd := exec.CommandContext(ctx, interpreter, program, url, t.topic, strconv.Itoa(jobs))
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir = t.programDir()
 	cmd.Stderr = &messages
 	cmd.WaitDelay = time.Second
 	out, err := cmd.Output()
 	if err == nil {
-		_, err = fmt.Sscan(string(out), &t.kept.rate)
+		_, err = fmt.Sscan(string(out), figures...)
 	}
 	if err != nil {
-		return measured{}, fmt.Errorf("run %s: %w\n%s%s", program, err, out, &messages)
+		return fmt.Errorf("run %s: %w\n%s%s", command[1], err, out, &messages)
 	}
-	return measured{Values: sample{recordsPerSecond: t.kept.rate}}, nil
+	return nil
 }

@@ -40,7 +40,7 @@ func pageOrder() []string {
 	for _, row := range readmeRows {
 		names = append(names, row.workload)
 	}
-	names = append(names, "everyday", "everyday-cluster")
+	names = append(names, "everyday", "everyday-cluster", "library-typescript-latency")
 	for _, row := range shortRows {
 		names = append(names, row.workload)
 	}

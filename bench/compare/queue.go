@@ -24,7 +24,7 @@ var queueWorkloads = []workload{
 	},
 	{
 		name: "queue-latency", title: "1,000 records a second of 1 KiB to a queue of 4 partitions, from the publisher to one of 16 workers",
-		systems: queueSystems, warm: 15 * time.Second, plots: []string{p50, p99}, run: queueLatency, bare: true,
+		systems: queueSystems, warm: 15 * time.Second, plots: []string{p50, p99, p999}, run: queueLatency, bare: true,
 	},
 	{
 		name: "queue-delayed", title: "A queue of 10 million records, 100,000 of them delayed: until a worker has a new record",

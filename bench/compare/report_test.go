@@ -194,3 +194,13 @@ func TestReplaceTable(t *testing.T) {
 		t.Error("a page without the table is no error")
 	}
 }
+
+func TestTheREADMEStatesDifferentNumbersOfRounds(t *testing.T) {
+	p := &report{sections: []section{
+		{workload: &workload{name: "jobs"}, results: rounds(recordsPerSecond, map[string][]float64{fanfold: {1, 2, 3}})},
+		{workload: &workload{name: "stream-latency"}, results: rounds(p50, map[string][]float64{fanfold: {1, 2, 3, 4, 5}})},
+	}}
+	if got := p.readmeRounds(); got != "3 to 5 rounds" {
+		t.Errorf("the README states %q", got)
+	}
+}

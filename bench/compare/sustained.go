@@ -39,7 +39,7 @@ var sustainedWorkloads = []workload{
 	},
 	{
 		name: "stream-latency", title: "A stream of 1,000 records a second of 1 KiB, from writer to reader, 8 partitions", systems: pair,
-		duration: longRound, warm: 110 * time.Second, plots: []string{p50, p99}, run: latency,
+		duration: longRound, warm: 110 * time.Second, plots: []string{p50, p99, p999}, run: latency,
 	},
 	{
 		name: "stream", title: "A writer and a reader of a stream at full speed, records of 1 KiB, 8 partitions", systems: pair,

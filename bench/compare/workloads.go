@@ -104,7 +104,7 @@ var singleWorkloads = []workload{
 	},
 	{
 		name: "latency-1k", title: "1,000 records a second of 1 KiB, from writer to reader", systems: writers,
-		warm: 20 * time.Second, plots: []string{p50, p99}, run: latency,
+		warm: 20 * time.Second, plots: []string{p50, p99, p999}, run: latency,
 	},
 	{
 		name: "producers-1000", title: "1,000 connected producers at 1 record a second each", systems: writers,

@@ -20,7 +20,7 @@ var clusterWorkloads = []workload{
 	},
 	{
 		name: "cluster-latency", title: "Three nodes: 1,000 records a second of 1 KiB, from writer to reader", systems: pair,
-		nodes: clusterSize, warm: 100 * time.Second, plots: []string{p50, p99}, run: latency,
+		nodes: clusterSize, warm: 100 * time.Second, plots: []string{p50, p99, p999}, run: latency,
 	},
 	{
 		name: "partitions-idle-400", title: "Three nodes: 400 idle partitions, and then one record to each", systems: []string{fanfold},

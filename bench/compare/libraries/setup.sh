@@ -10,7 +10,7 @@ redis) from_conda "redis-$2" "redis-server=$2" ;;
 typescript)
   node_packages "$here" "$2"
   typescript_library "$2/js"
-  typescript_programs "$2/js" "$here/jobs.mts"
+  typescript_programs "$2/js" "$here"/*.mts
   ;;
 python | python-tasks)
   python_packages "$here/requirements.txt" "$2/venv"

@@ -363,7 +363,8 @@ type SettleRequest struct {
 	Lease        int64
 	Verdict      int8
 	Exact, Late  bool
-	HasError     bool // Jobs begins with a queuewire.JobError; only from feature level 13 on
+	HasNextTake  bool // Jobs begins with the id of a take; only from feature level 14 on
+	HasError     bool // then comes a queuewire.JobError; only from feature level 13 on
 	Fingerprints bool // then come those of the receipts
 	HasResults   bool // then a result report for each job; only from feature level 14 on
 	NotStarted   bool
@@ -376,6 +377,7 @@ func (q SettleRequest) pack() frame {
 	number := int64(q.Verdict) | when(q.Exact, settleExact) | when(q.Late, settleLate) | when(q.Fingerprints, settleFingerprints)
 	number |= when(q.Exact || q.Late, int64(q.Deliveries)<<16)
 	number |= when(q.HasError, settleError) | when(q.NotStarted, settleNotStarted) | when(q.HasResults, settleResults)
+	number |= when(q.HasNextTake, settleNextTake)
 	return frame{key: q.Key, offset: q.Lease, number: number, millis: q.TimeMillis, body: q.Jobs}
 }
 
@@ -384,6 +386,7 @@ func (SettleRequest) unpack(f frame) SettleRequest {
 		Key: f.key, Lease: f.offset, Verdict: int8(f.number), Deliveries: int16(f.number >> 16), TimeMillis: f.millis, Jobs: f.body,
 		Exact: f.number&settleExact != 0, Late: f.number&settleLate != 0, Fingerprints: f.number&settleFingerprints != 0,
 		HasError: f.number&settleError != 0, NotStarted: f.number&settleNotStarted != 0, HasResults: f.number&settleResults != 0,
+		HasNextTake: f.number&settleNextTake != 0,
 	}
 }
 
@@ -394,6 +397,7 @@ const (
 	settleError
 	settleNotStarted
 	settleResults
+	settleNextTake
 )
 
 // ResultAnswer answers Settle and Count.

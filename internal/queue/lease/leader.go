@@ -196,6 +196,12 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 // settleHere returns the share.Standing of the lease for each offset of the request.
 func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peercall.SettleRequest) (_ []byte, err error) {
 	o := Outcome{Verdict: decodeVerdict(req.Verdict, req.NotStarted), Time: time.Duration(req.TimeMillis) * time.Millisecond}
+	terms := share.Terms{Deliveries: req.Deliveries, Exact: req.Exact, Late: req.Late}
+	if req.HasNextTake {
+		if terms.NextTake, req.Jobs, err = cutNextTake(req.Jobs); err != nil {
+			return nil, err
+		}
+	}
 	if req.HasError {
 		var ok bool
 		if o.Error, req.Jobs, ok = queuewire.CutError(req.Jobs); !ok {
@@ -232,7 +238,6 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 		return nil, p.ReturnLease(ctx, memberOf(req.Lease))
 	}
 	o.Reason = reason
-	terms := share.Terms{Deliveries: req.Deliveries, Exact: req.Exact, Late: req.Late}
 	standings, err := p.Settle(ctx, memberOf(req.Lease), offsets, fingerprints, o.Verdict, o.options(), terms, o.Results...)
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
@@ -43,6 +44,8 @@ type Outcome struct {
 	// need Exact too. If the job was delivered again, an Extend can only hide it for longer, and a Release without delay does
 	// nothing. Late has no effect in a queue with order by key, or on another job that has got the receipt's offset after a restore.
 	Late bool
+	// Next is optional, and only for an Ack.
+	Next NextTake
 }
 
 // options returns the arguments of the outcome's verdict.
@@ -88,6 +91,10 @@ func (l *Leases) Settle(ctx context.Context, q Queue, receipts []string, o Outco
 		}
 	}
 	leases := splitByLease(jobs)
+	o.Next.hash = o.Next.ID.hash(key, q)
+	if o.Next.Start != nil {
+		o.Next.Start()
+	}
 	if len(leases) == 1 {
 		l.settleLease(ctx, q, leases[0], o)
 	} else {
@@ -242,6 +249,10 @@ func (l *Leases) settleOffsets(ctx context.Context, key peercall.Key, of receipt
 	if o.Error != (queuewire.JobError{}) {
 		req.HasError = true
 		req.Jobs = append(queuewire.AppendError(nil, o.Error), req.Jobs...)
+	}
+	if o.Next.hash != 0 {
+		req.HasNextTake = true
+		req.Jobs = append(binary.BigEndian.AppendUint64(nil, o.Next.hash), req.Jobs...)
 	}
 	ended, end := error(ErrEnded), time.Now().Add(callWithin)
 	for failures := 0; ; failures++ {

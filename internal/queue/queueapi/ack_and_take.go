@@ -3,6 +3,7 @@ package queueapi
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/lease"
@@ -25,16 +26,27 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 		return nil, nil, err
 	}
 	acked := make(chan error, 1)
+	sending := make(chan struct{})
+	next := lease.NextTake{Start: sync.OnceFunc(func() { close(sending) })}
+	first := take
+	first.Wait = 0
+	if s.sharesWrite(q, take) {
+		next.ID = take.ID
+		first.Wait = lease.AckLinger
+		take.Wait -= first.Wait
+	} else {
+		next.Start()
+	}
 	go func() {
 		stackgrow.Grow()
+		defer next.Start() // the acks may fail before they are sent
 		var err error
-		acks, err = s.ackAll(ctx, c, q, receipts, results)
+		acks, err = s.ackAll(ctx, c, q, receipts, results, next)
 		acked <- err
 	}()
 	if take.Visibility != StayVisible { // such jobs cannot be given back
-		atOnce := take
-		atOnce.Wait = 0
-		jobs, _ = s.Take(ctx, c, q, atOnce) // the second take reports an error that lasts
+		<-sending
+		jobs, _ = s.Take(ctx, c, q, first) // the second take reports an error that lasts
 	}
 	taken := jobs
 	select {
@@ -58,6 +70,15 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 	return acks, jobs, err
 }
 
+// sharesWrite reports whether acks may wait for the locks of a take. That does not hold up the response,
+// because the take waits at least as long for jobs.
+func (s *Service) sharesWrite(q Queue, take Take) bool {
+	if take.Wait < lease.AckLinger || take.ID.Text == "" || take.Visibility == StayVisible {
+		return false
+	}
+	return inner(s).Leases.AcceptsNextTake(q.Topic, q.Group)
+}
+
 // refusedBecauseOf reports whether a late ack was refused, and the take of the same call has locked its job.
 func refusedBecauseOf(taken []Job, receipts []string, acks []error) bool {
 	for i, refusal := range acks {
@@ -70,7 +91,7 @@ func refusedBecauseOf(taken []Job, receipts []string, acks []error) bool {
 
 // ackAgain repeats the acks, and clears the errors of those that count now.
 func (s *Service) ackAgain(ctx context.Context, c Caller, q Queue, receipts []string, results []*queuewire.ResultReport, acks []error) error {
-	again, err := s.ackAll(ctx, c, q, receipts, results)
+	again, err := s.ackAll(ctx, c, q, receipts, results, lease.NextTake{})
 	for i := range again {
 		if again[i] == nil {
 			acks[i] = nil
@@ -79,8 +100,8 @@ func (s *Service) ackAgain(ctx context.Context, c Caller, q Queue, receipts []st
 	return err
 }
 
-func (s *Service) ackAll(ctx context.Context, c Caller, q Queue, receipts []string, results []*queuewire.ResultReport) ([]error, error) {
-	errs, err := s.Settle(ctx, c, q, receipts, Outcome{Verdict: Ack, Results: results})
+func (s *Service) ackAll(ctx context.Context, c Caller, q Queue, receipts []string, results []*queuewire.ResultReport, next lease.NextTake) ([]error, error) {
+	errs, err := s.Settle(ctx, c, q, receipts, Outcome{Verdict: Ack, Results: results, Next: next})
 	for _, failure := range errs {
 		if failure != nil && !ErrorOf(failure, Unavailable).Kind.EndsWork() {
 			return nil, failure

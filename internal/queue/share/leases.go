@@ -48,6 +48,8 @@ type Terms struct {
 	// Late lets a lease whose lock has run out go on, if nobody has the record. With Exact, that is so even after the
 	// lease has itself released the record, as in SQS.
 	Late bool
+	// NextTake, unless it is 0, is the take (Worker.Take) whose locks an ack should be stored with.
+	NextTake uint64
 }
 
 // Standing says whether a lease may acknowledge a record. The numbers are sent between nodes.
@@ -239,4 +241,26 @@ func (p *Partition) ReturnTake(now time.Time, take uint64) {
 	for _, member := range members {
 		p.ReturnAll(now, member)
 	}
+}
+
+// mostOwnersSearched bounds the work of AwaitsLocks.
+const mostOwnersSearched = 256
+
+// AwaitsLocks reports whether StoreLocks has not yet been called for any record of a take (Worker.Take).
+// It returns false if there are too many owners to search.
+func (p *Partition) AwaitsLocks(take uint64) bool {
+	if len(p.owners) > mostOwnersSearched {
+		return false
+	}
+	for _, o := range p.owners {
+		if o.worker.Take != take {
+			continue
+		}
+		for r := range o.runs {
+			if r.lockStored {
+				return false
+			}
+		}
+	}
+	return true
 }

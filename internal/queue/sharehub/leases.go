@@ -127,6 +127,9 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 		if others, refused = p.otherRecords(now, member, offsets, fingerprints); refused != nil {
 			return true
 		}
+		if p.mayLinger(terms.NextTake) {
+			defer p.linger()
+		}
 		var acks []share.Acknowledgement
 		prolonged := false
 		for i, offset := range offsets {

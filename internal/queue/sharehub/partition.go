@@ -67,6 +67,7 @@ type Partition struct {
 
 		gathering   gathering
 		gatherTimer *time.Timer // ends that
+		lingering   lingering
 
 		deadLetterWriter deadLetterWriter
 		config           share.Config

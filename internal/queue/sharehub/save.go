@@ -24,7 +24,7 @@ const (
 // save sends what has changed to the store, unless a write is under way or the store is busy. The
 // caller holds mu.
 func (p *Partition) save() {
-	if p.gathers() {
+	if p.lingers() || p.gathers() {
 		return
 	}
 	store := p.hub.cfg.Store
@@ -40,6 +40,7 @@ func (p *Partition) save() {
 	}
 	p.next.Store(unasked)
 	p.mu.saves++
+	p.mu.lingering.end()
 	p.mu.gathering.began = time.Now()
 	p.mu.gathering.until = time.Time{}
 	s := share.Save{Key: p.key, Epoch: p.epoch, Session: p.session, Number: p.mu.saves, Changes: changes}

@@ -191,7 +191,7 @@ func (r *Rig) Gauge(name string) (sum float64) {
 		for _, f := range families {
 			for _, m := range f.GetMetric() {
 				if f.GetName() == name {
-					sum += m.GetGauge().GetValue()
+					sum += m.GetGauge().GetValue() + m.GetCounter().GetValue()
 				}
 			}
 		}

@@ -51,6 +51,12 @@ function checkHandler(handler: unknown): void {
   if (handler.length > 1) throw new TypeError("a handler gets one argument, and no callback: return a promise");
 }
 
+function refuseUnstartedWork(result: unknown): void {
+  if (result && (typeof result === "function" || types.isGeneratorObject(result))) {
+    throw new BadHandler("the handler has returned a function, a class or a generator, which nothing would run");
+  }
+}
+
 /** The parts of each client that Tasks needs. The package does not export this. */
 export const internalsOf = new WeakMap<Fanfold, { transport: Transport; waits: Waits; enqueues: Set<Promise<unknown>> }>();
 
@@ -112,12 +118,7 @@ export class Fanfold {
     if ("batchSize" in checkOptions(options)) throw new TypeError("batchSize is an option of subscribeBatch");
     const { middleware, ...rest } = options;
     const wrapped = withMiddleware(handler, middleware);
-    const handleOne: BatchHandler<T> = async (jobs) => {
-      const result = await wrapped(jobs[0]!);
-      if (typeof result === "function" || types.isGeneratorObject(result)) {
-        throw new BadHandler("the handler has returned a function, a class or a generator, which nothing would run");
-      }
-    };
+    const handleOne: BatchHandler<T> = (jobs) => wrapped(jobs[0]!).then(refuseUnstartedWork);
     await this.#work(topic, handleOne, { ...rest, batchSize: 1 });
   }
 

@@ -23,16 +23,19 @@ function isUnlisted(name: string): boolean {
   return SINGLE_JOB_NAMES.has(name) || SINGLE_JOB_PREFIXES.some((prefix) => name.startsWith(prefix)) || name.toLowerCase() === "content-type";
 }
 
-function addUnlisted(headers: Record<string, string>, name: string, received: string): void {
-  Object.defineProperty(headers, name, {
+function unlistedProperty(name: string, received: string): PropertyDescriptor {
+  return {
     configurable: true,
     get: () => received,
     // A value that the program sets is meant to be sent.
     set(value: string) {
       Object.defineProperty(this, name, { value, configurable: true, enumerable: true, writable: true });
     },
-  });
+  };
 }
+
+/** Most jobs have this header. V8 adds a property much faster if it has seen the same accessors before. */
+const JSON_TYPE = unlistedProperty("content-type", "application/json");
 
 /**
  * The result lists only the headers that a new job may inherit. A lookup by name also finds those of this single job.
@@ -41,7 +44,8 @@ function addUnlisted(headers: Record<string, string>, name: string, received: st
 export function headersOf(received: Map<string, string>, binary: string[]): Record<string, string> {
   const headers: Record<string, string> = {};
   for (const [name, value] of received) {
-    if (isUnlisted(name) || binary.includes(name)) addUnlisted(headers, name, value);
+    if (name === "content-type" && value === "application/json") Object.defineProperty(headers, name, JSON_TYPE);
+    else if (isUnlisted(name) || binary.includes(name)) Object.defineProperty(headers, name, unlistedProperty(name, value));
     else headers[name] = value;
   }
   return headers;

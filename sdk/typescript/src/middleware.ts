@@ -12,14 +12,18 @@ export type BatchMiddleware<T = any> = (jobs: Job<T>[], next: () => Promise<Map<
 
 type Layer<A> = (argument: A, next: () => Promise<any>) => unknown;
 
-async function call<A>(step: (argument: A) => unknown, argument: A): Promise<unknown> {
-  try {
-    const result = await callFromFanfold(step, argument);
-    if (isError(result)) throw result; // "return new Reject()" must not be an ack
-    return result;
-  } catch (error) {
-    throw revive(error); // so that a middleware can use instanceof
-  }
+function throwIfError(result: unknown): unknown {
+  if (isError(result)) throwRevived(result); // "return new Reject()" must not be an ack
+  return result;
+}
+
+function throwRevived(error: unknown): never {
+  throw revive(error); // so that a middleware can use instanceof
+}
+
+/** It runs for each job. Tracking the async context makes promises expensive, and `then` needs half as many as `await`. */
+function call<A>(step: (argument: A) => unknown, argument: A): Promise<unknown> {
+  return callFromFanfold(step, argument).then(throwIfError, throwRevived);
 }
 
 /** Notes whether anyone awaits it. `await` calls `then` only on a promise of another class. */

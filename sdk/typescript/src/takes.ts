@@ -12,6 +12,11 @@ import { brokerTooOld, errorOf, type Result, type Taken } from "./wire.js";
 
 /** A take is short, so that a shutdown can wait for it. */
 const POLL_MS = 1000;
+/**
+ * How long a take with acks waits for jobs, so that the broker can store the acks and the next locks in one write.
+ * It is short, because only the response confirms the acks.
+ */
+const ACK_POLL_MS = 20;
 /** How long a worker keeps trying to abandon a take. After that, the jobs wait for their visibility timeout. */
 const ABANDON_WITHIN_MS = 30_000;
 /** The shortest time for which a late take may stay silent before it is abandoned. */
@@ -73,7 +78,9 @@ export class Takes {
     const id = randomUUID();
     const acks = this.leases.acksForTake();
     const waitMs = idle && acks.length === 0 ? POLL_MS : 0;
-    const path = `${this.path("/take")}&max=${max}&wait=${waitMs}ms`;
+    // While other handlers run, a wait would hold up their acks.
+    const acksAll = acks.length > 0 && acks.length === this.leases.held.size;
+    const path = `${this.path("/take")}&max=${max}&wait=${acksAll ? ACK_POLL_MS : waitMs}ms`;
     const body = acks.length > 0 ? withResults(JSON.stringify({ ack: acks.map((lease) => lease.taken.receipt) }), acks) : undefined;
     const headers = { ...this.#headers, "fanfold-take-id": id };
     const sentAt = performance.now();

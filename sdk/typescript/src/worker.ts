@@ -59,6 +59,13 @@ const currentCall = new AsyncLocalStorage<Lease[]>();
 /** A mistake that would fail each job, so it ends the worker. */
 export class BadHandler extends TypeError {}
 
+function checkFailed<T>(failed: Failed<T>, jobs: Map<Job<T>, Lease>): Failed<T> {
+  if (failed && !(failed instanceof Map && [...failed.keys()].every((job) => jobs.has(job)))) {
+    throw new BadHandler("a batch handler must return nothing, or a Map from its failed jobs to their errors");
+  }
+  return failed;
+}
+
 /** One subscription. It has one take at a time, for all free handlers. */
 export class Worker<T> implements Participant {
   markedEndedAt = -Infinity;
@@ -461,7 +468,17 @@ export class Worker<T> implements Participant {
         this.#failDecoding(lease, revive(error));
       }
     }
-    if (jobs.size > 0) await this.#handle(jobs);
+    let failed: Failed<T> = undefined;
+    let mistake: BadHandler | undefined;
+    const startedAt = performance.now();
+    try {
+      if (jobs.size > 0) failed = checkFailed(await this.handler([...jobs.keys()]), jobs);
+    } catch (error) {
+      if (error instanceof BadHandler) mistake = error;
+      failed = new Map([...jobs.keys()].map((job) => [job, error]));
+    }
+    this.#answerAll(jobs, failed, startedAt);
+    if (mistake) this.#giveUp(mistake);
     for (const lease of leases) this.#forget(lease);
     this.#calls.delete(leases);
     this.#onFree();
@@ -482,19 +499,7 @@ export class Worker<T> implements Participant {
     else this.#running.delete(lease.taken.job);
   }
 
-  async #handle(jobs: Map<Job<T>, Lease>): Promise<void> {
-    let failed: Failed<T>;
-    let mistake: BadHandler | undefined;
-    const startedAt = performance.now();
-    try {
-      failed = await this.handler([...jobs.keys()]);
-      if (failed && !(failed instanceof Map && [...failed.keys()].every((job) => jobs.has(job)))) {
-        throw new BadHandler("a batch handler must return nothing, or a Map from its failed jobs to their errors");
-      }
-    } catch (error) {
-      if (error instanceof BadHandler) mistake = error;
-      failed = new Map([...jobs.keys()].map((job) => [job, error]));
-    }
+  #answerAll(jobs: Map<Job<T>, Lease>, failed: Failed<T>, startedAt: number): void {
     // After a stop of one job, the handler may have returned or thrown before it reached the others.
     const sawStop = [...jobs.values()].some((lease) => lease.stopSeen);
     for (const [job, lease] of jobs) {
@@ -508,7 +513,6 @@ export class Worker<T> implements Participant {
       else if (sawStop) this.#leases.answer(lease, { action: "nack", reason: "another job of its batch was stopped", interrupted: true });
       else this.#leases.answer(lease, ACK);
     }
-    if (mistake) this.#giveUp(mistake);
   }
 
   #answerAfterStop(lease: Lease, stop: FanfoldError, hasFailed: boolean, error: unknown): void {

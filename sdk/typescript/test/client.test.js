@@ -43,7 +43,7 @@ test("acks go with the next take, and alone if that fails", limit, async (t) => 
     return call.action === "take" ? problem(404, "not_found") : ok;
   });
   await assert.rejects(queue.subscribe("q", () => {}, { concurrency: 3 }), { code: "not_found" });
-  assert.deepEqual(calls[1], { action: "take", group: "q", max: "3", wait: "0ms", ack: ["a"] });
+  assert.deepEqual(calls[1], { action: "take", group: "q", max: "3", wait: "20ms", ack: ["a"] });
   assert.ok(calls.some((call) => call.action === "ack"));
 });
 

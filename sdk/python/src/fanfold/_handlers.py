@@ -248,6 +248,8 @@ class Handlers:
 
     def _invoke_plain(self, call: Call, argument: object) -> object:
         result = self._handler(argument)
+        if result is None:  # the usual case, for which isawaitable is slow
+            return None
         if inspect.isawaitable(result):  # from a lambda or a decorator around an async function
             call.needs_loop = True
             outcome = asyncio.run_coroutine_threadsafe(_outcome_of(call, result), self._shared_loop()).result()

@@ -1,7 +1,7 @@
 """What a handler gets, and what it can raise."""
 
 import json
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, Generic
 
 from ._headers import Headers, id_of
@@ -30,6 +30,7 @@ def _decode_untyped(value: bytes) -> Any:
         return text
 
 
+@lru_cache(maxsize=8)
 def _decode_for(content_type: str) -> Decode:
     kind = content_type.partition(";")[0].strip().lower()
     if not kind:

@@ -251,6 +251,8 @@ class Leases:
 
     def pop_success(self, name: str) -> Success | None:
         """Returns the success of a job with this name whose ack is not confirmed, and forgets it."""
+        if name not in self._successes:
+            return None
         self._forget_old_successes()
         return self._successes.pop(name, None)
 
@@ -271,6 +273,7 @@ class Leases:
 
     def acks_for_take(self) -> list[Lease]:
         """Returns the acks that a take can carry, and sends all other answers."""
+        self._forget_old_successes()
         since = monotonic() - FRESH
         fresh = [lease for lease in self._unsent if lease.verdict is ACK and lease.confirmed_at > since]
         acks: list[Lease] = next(_batches_of(fresh), [])

@@ -19,6 +19,9 @@ from ._transport import Transport, backoff
 from ._wire import FanfoldError, Json, broker_too_old, errors_of
 
 POLL = 1  # a take is short, so that a shutdown can wait for it
+# How long a take with acks waits for jobs, so that the broker can store the acks and the next locks in one write.
+# It is short, because only the response confirms the acks.
+ACK_POLL = "20ms"
 ABANDON_WITHIN = 30.0  # how long a worker keeps trying to abandon a take; then its jobs wait for their timeout
 ABANDON_AFTER = 1.5  # the shortest time for which a late take may stay silent before it is abandoned
 # After a take has stayed silent, more will probably follow. For ALERT_FOR seconds, takes can then be late sooner.
@@ -76,7 +79,10 @@ class Takes:
         take_id = secrets.token_hex(16)  # the program may have seeded the `random` module
         acks = self._leases.acks_for_take()
         wait = POLL if idle and not acks else 0
-        path = f"{self._path('/take')}&max={most}&wait={wait}s"
+        # While other handlers run, a wait would hold up their acks.
+        acks_all = 0 < len(acks) == len(self._leases.held)
+        wait_text = ACK_POLL if acks_all else f"{wait}s"
+        path = f"{self._path('/take')}&max={most}&wait={wait_text}"
         # The broker reads this form, without spaces, fastest.
         body = json.dumps({"ack": [lease.taken["receipt"] for lease in acks]}, separators=(",", ":")) if acks else ""
         body = with_results(body, [lease.result for lease in acks])

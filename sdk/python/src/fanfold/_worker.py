@@ -301,8 +301,9 @@ class Worker:
         stale = any(now - lease.confirmed_at > lease.visibility for lease in leases)
         if stale:
             await self._leases.extend(leases)
+        stopping = self._must_stop()
         for lease in leases:
-            if self._must_stop() or lease.stop_reason or (stale and lease.confirmed_at < now):
+            if stopping or lease.stop_reason or (stale and lease.confirmed_at < now):
                 self._leases.answer(lease, NOT_STARTED)
         for batch in self._admit([lease for lease in leases if not lease.verdict]):
             if self._free_handlers() <= 0:
@@ -323,12 +324,13 @@ class Worker:
         for lease in leases:
             earlier = self._earlier_attempts(lease)
             hanging = 0
+            hangs_alone = False
             for other in earlier:
                 other.lost = True
                 other.stop(FanfoldError("lease_ended", "the broker has delivered it again"))
                 hanging += other.ran_too_long
-            # Any job of a batch may be the one that hangs, so each is retried alone before it is blamed.
-            hangs_alone = any(other.ran_too_long and not other.batched for other in earlier)
+                # Any job of a batch may be the one that hangs, so each is retried alone before it is blamed.
+                hangs_alone |= other.ran_too_long and not other.batched
             if self._settle_earlier_success(lease):
                 continue
             if hangs_alone and 2 * hanging >= self._concurrency:
@@ -403,7 +405,10 @@ class Worker:
 
     def _must_wait(self, leases: list[Lease]) -> bool:
         """A handler that has only lost its lease is probably still working, so its job must not start again."""
-        return any(not other.ran_too_long for lease in leases for other in self._earlier_attempts(lease))
+        for lease in leases:
+            if lease.name in self._runs and not all(other.ran_too_long for other in self._runs[lease.name]):
+                return True
+        return False
 
     async def _run_after_earlier_attempts(self, leases: list[Lease]) -> None:
         def cancelled() -> bool:

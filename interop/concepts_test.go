@@ -59,14 +59,14 @@ func runPrinted(t *testing.T, b block, env []string, args ...string) string {
 	return string(out)
 }
 
-// An example is what docs/guides/concepts.md has for one concept and one protocol.
+// An example is what docs/reference/protocol-examples.md has for one concept and one protocol.
 type example struct {
 	name   string
 	blocks []block // each with the set-up of its protocol
 	prints string  // what the last block must print
 }
 
-// examplesOf reads docs/guides/concepts.md. Each <details> is an example. A block of text is the output of the
+// examplesOf reads docs/reference/protocol-examples.md. Each <details> is an example. A block of text is the output of the
 // examples of its chapter, or of the one that it stands in.
 func examplesOf(page string) (all []example) {
 	setUp := map[[2]string]string{} // by protocol and language
@@ -95,7 +95,7 @@ func examplesOf(page string) (all []example) {
 	return all
 }
 
-// TestConcepts runs every program of docs/guides/concepts.md on one broker. Each prints what the page says,
+// TestConcepts runs every program of docs/reference/protocol-examples.md on one broker. Each prints what the page says,
 // and has finished its jobs.
 func TestConcepts(t *testing.T) {
 	kind, ok := suite.kind.(broker.Fanfold)
@@ -111,7 +111,7 @@ func TestConcepts(t *testing.T) {
 	}
 	env := []string{"PATH=" + bin + string(filepath.ListSeparator) + os.Getenv("PATH"), "FANFOLD_BROKERS=" + b.Addr}
 
-	examples := examplesOf(readPage(t, "concepts.md", "localhost:9092", b.Addr, "localhost:9094", api, "localhost:9324", sqs, "localhost:5672", amqp))
+	examples := examplesOf(readPage(t, "../reference/protocol-examples.md", "localhost:9092", b.Addr, "localhost:9094", api, "localhost:9324", sqs, "localhost:5672", amqp))
 	if want := 7*4 + 1; len(examples) != want { // only Kafka has consumer groups
 		t.Fatalf("the page has %d examples, want %d", len(examples), want)
 	}

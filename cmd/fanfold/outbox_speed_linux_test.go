@@ -20,7 +20,7 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/pgtest"
 )
 
-// TestOutboxSpeed prints the figures of docs/guides/outbox.md. It judges no time.
+// TestOutboxSpeed prints the figures of docs/reference/outbox.md. It judges no time.
 func TestOutboxSpeed(t *testing.T) {
 	longtest.OnlyLong(t, "it publishes millions of rows")
 	pg := pgtest.Start(t, "fsync=on")

@@ -8,7 +8,7 @@ import (
 
 // known is a difference that Fanfold has on purpose. It has one of the two functions.
 type known struct {
-	manual string // words with which docs/guides/amqp.md tells of it
+	manual string // words that describe it in docs/guides/amqp.md or docs/reference/rabbitmq.md
 	why    string
 
 	skips    func(c *channel, s step) bool // the step is not sent, because the brokers would differ later

@@ -7,14 +7,18 @@ import (
 )
 
 func TestManualHasTheKnownDifferences(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/amqp.md")
-	if err != nil {
-		t.Fatal(err)
+	var words []string
+	for _, name := range []string{"guides/amqp.md", "reference/rabbitmq.md"} {
+		page, err := os.ReadFile("../../docs/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		words = append(words, strings.Fields(string(page))...)
 	}
-	text := strings.Join(strings.Fields(string(page)), " ")
+	text := strings.Join(words, " ")
 	for _, k := range knownDifferences {
 		if !strings.Contains(text, k.manual) {
-			t.Errorf("docs/guides/amqp.md does not say %q: %s", k.manual, k.why)
+			t.Errorf("neither docs/guides/amqp.md nor docs/reference/rabbitmq.md says %q: %s", k.manual, k.why)
 		}
 	}
 }

@@ -52,7 +52,7 @@ var (
 // TestManual runs each program of the pages on a broker of its own. Only the address is changed.
 func TestManual(t *testing.T) {
 	t.Parallel()
-	for _, page := range []string{"README.md", "docs/guides/typescript.md", "docs/guides/python.md"} {
+	for _, page := range []string{"README.md", "docs/guides/typescript.md", "docs/guides/python.md", "examples/typescript.md", "examples/python.md"} {
 		blocks := codeBlock.FindAllStringSubmatch(readSource(t, page), -1)
 		if len(blocks) < 2 {
 			t.Errorf("%s has %d programs", page, len(blocks))

@@ -1,5 +1,5 @@
 // Package flow decides which jobs an endpoint gets, and which failures count as attempts. It is a state machine
-// without clock, goroutine or socket. It implements the four rules in docs/guides/push.md:
+// without clock, goroutine or socket. It implements the four rules in docs/reference/push.md:
 //
 //  1. A failed job waits for its own backoff or Retry-After (result.go).
 //  2. A failure that may be an outage counts only with evidence against the job, or after the grace period (result.go).

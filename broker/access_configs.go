@@ -10,7 +10,7 @@ import (
 )
 
 // maySeeNamed reports whether a resource names only configs that the client needs for what it may do,
-// and would otherwise have to guess. They need no right to describe configs. docs/operation/security.md lists them.
+// and would otherwise have to guess. They need no right to describe configs. docs/reference/security-details.md lists them.
 func (a *access) maySeeNamed(r *kmsg.DescribeConfigsRequestResource) bool {
 	only := func(names ...string) bool {
 		return len(r.ConfigNames) > 0 && !slices.ContainsFunc(r.ConfigNames, func(name string) bool { return !slices.Contains(names, name) })

@@ -113,8 +113,9 @@ func newReader(t *testing.T, files map[string]string) *reader {
 	}
 	public, local := free(), free()
 	pairs := []string{"0.0.0.0:9092", "127.0.0.1" + public, "kafka.example:9092", "localhost" + public, "127.0.0.1:9091", "127.0.0.1" + local}
+	pairs = append(pairs, "0.0.0.0:9094", "127.0.0.1"+free())
 	for _, host := range []string{"a", "b", "c"} {
-		for _, port := range []string{":9092", ":9093"} {
+		for _, port := range []string{":9092", ":9093", ":9094"} {
 			pairs = append(pairs, host+".example"+port, "127.0.0.1"+free())
 		}
 	}

@@ -284,7 +284,9 @@ func (m *manual) form() {
 	m.clusters++
 	for id := 1; id <= 4; id++ {
 		host := string(rune('a'+id-1)) + ".example"
-		m.addresses[host+":9092"], m.addresses[host+":9093"] = m.free(), m.free()
+		for _, port := range []string{":9092", ":9093", ":9094"} {
+			m.addresses[host+port] = m.free()
+		}
 	}
 	m.addresses["old.example:9092"] = m.addresses["a.example:9092"]
 	m.useCluster()

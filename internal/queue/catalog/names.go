@@ -11,7 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// Name is what another protocol calls a queue. Both parts may be any bytes. docs/internals/architecture.md
+// Name is what another protocol calls a queue. Both parts may be any bytes. docs/reference/records.md
 // shows which topic a name gets.
 type Name struct {
 	VirtualHost string // "" and "/" are the default one

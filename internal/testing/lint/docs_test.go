@@ -160,7 +160,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 // notFiles look like paths of this repository, and are none.
 var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/hold-delays", "cluster/upgrade-hold", "cluster/last-backup", "broker/NN_name.go", "log/slog"}
 
-// TestNamedFilesExist checks paths in backticks, such as those in the map of docs/internals/architecture.md.
+// TestNamedFilesExist checks paths in backticks, such as those in the map of docs/internals/packages.md.
 // They may have wildcards.
 func TestNamedFilesExist(t *testing.T) {
 	checked := 0
@@ -187,9 +187,9 @@ func TestNamedFilesExist(t *testing.T) {
 	}
 }
 
-// TestPackagesAreInTheMap checks that docs/internals/architecture.md names every package below internal.
+// TestPackagesAreInTheMap checks that docs/internals/packages.md names every package below internal.
 func TestPackagesAreInTheMap(t *testing.T) {
-	page := readText(t, "docs/internals/architecture.md")
+	page := readText(t, "docs/internals/packages.md")
 	var dirs []string
 	for _, pattern := range []string{"internal/*/*.go", "internal/*/*/*.go"} {
 		some, err := filepath.Glob(filepath.Join(repository, filepath.FromSlash(pattern)))
@@ -202,7 +202,7 @@ func TestPackagesAreInTheMap(t *testing.T) {
 	}
 	for _, dir := range slices.Compact(dirs) {
 		if name := filepath.Base(dir); !strings.Contains(page, "/"+name+"`") && !strings.Contains(page, "`"+name+"`") {
-			t.Errorf("docs/internals/architecture.md does not name %s: add it to the tables of packages", dir)
+			t.Errorf("docs/internals/packages.md does not name %s: add it to the tables of packages", dir)
 		}
 	}
 }

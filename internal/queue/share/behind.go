@@ -2,21 +2,22 @@ package share
 
 import "github.com/fanfold/fanfold/internal/sorted"
 
-// A record that fails again and again would always be the next one, and stop the queue. So after
-// Config.BehindAfter deliveries it goes behind the waiting records of its priority, as a snoozed record does.
+// A record that keeps failing would always be delivered next, and would stall the queue. So after
+// Config.BehindAfter deliveries it moves behind the waiting records of its priority, as a snoozed record does.
 //
-// The first such record begins a lap, and others join it. They are blocked until the lap is over: then
-// no record of their priority is ready that was in the log when the lap began. So newer records cannot starve
-// them. For callers they count as ready, because a member gets them as soon as there is nothing else.
+// The records that have moved back form a lap. The first such record starts the lap, and later ones join it. They
+// are blocked until none of the records of their priority that were in the log at the start of the lap is still
+// ready. Newer records therefore cannot starve them. They are reported as ready, because they are delivered as
+// soon as there is nothing else.
 //
-// A member that dies at a bad record also fails the records that it holds behind that one. If they came
-// back in the same order, they would never be done. So the next lap is rotated: it starts after the
-// suspect, which is the failed record that was acquired first. The records up to the suspect form the
-// tail of the lap. They stay blocked until the others have been acquired.
+// When a record crashes its worker, the later records that the worker holds fail too. If they were redelivered in
+// the same order, they would never be processed. So the lap is rotated: delivery starts after the suspect, which
+// is the failed record that was acquired first. The records up to and including the suspect form the tail of the
+// lap, and stay blocked until the others have been acquired.
 //
 // In a fair group, most records go only behind those with their own key (key_laps.go).
 //
-// A lap is not stored. A new leader delivers each of its records once more before the others.
+// Laps are not stored, so a new leader delivers their records once more from their original positions.
 
 // laps has the records of one priority that are behind the others.
 type laps struct {
@@ -25,7 +26,7 @@ type laps struct {
 	start int64 // the offset at which the last rotated lap started
 }
 
-// lap has records that wait for the same others. With the zero value there are none.
+// lap is a set of records that wait for the same part of the backlog. The zero value is empty.
 type lap struct {
 	records spans // some may be finished by now
 	end     int64 // the records below this offset come first
@@ -37,18 +38,18 @@ type lap struct {
 	together bool // a member held other records when one of these failed
 }
 
-// failure describes the delivery after which records go behind.
+// failure describes the delivery that caused records to move back.
 type failure struct {
 	since    instant // when they were acquired
 	together bool    // their member held more than one record
 	reported bool    // the member has reported a failure or a snooze, so it has not died
 }
 
-// suspect is a failed record, with what tells how early it was acquired.
+// suspect is a failed record that may have crashed its worker. Its fields determine which record was acquired first.
 type suspect struct {
 	offset int64
 	since  instant
-	inTail bool // it came last in the previous lap; this decides if the clock did not move
+	inTail bool // it was in the previous lap's tail; this breaks a tie in since
 }
 
 func (s suspect) before(other suspect) bool {
@@ -63,11 +64,11 @@ func (s suspect) before(other suspect) bool {
 
 func (l *lap) empty() bool { return sorted.Map(&l.records.lasts).Len() == 0 }
 
-// spareDeliveries are the deliveries that a lap has beyond those that the waiting records can use.
+// spareDeliveries is the margin in lap.endsAfter, beyond the deliveries that the waiting records may need.
 const spareDeliveries = 1000
 
-// FollowLogEnd tells the partition how to learn the offset below which records may be delivered. Without
-// it, the records beyond End do not count as waiting.
+// FollowLogEnd sets the function that returns the end of the deliverable records in the log. Without it, the
+// records beyond End do not count as waiting.
 func (p *Partition) FollowLogEnd(end func() int64) { p.logEnd = end }
 
 // waitingEnd returns the offset after the last record that waits.
@@ -78,13 +79,13 @@ func (p *Partition) waitingEnd() int64 {
 	return p.logEnd()
 }
 
-// goesBehind reports whether the records of a run go behind the others when their delivery has failed.
-// With LimitAtTake, one that is used up keeps its place, so that it is given up soon.
+// goesBehind reports whether a run moves to the back after a failed delivery. With LimitAtTake, a record with no
+// attempts left keeps its position, so that it soon becomes a dead letter.
 func (p *Partition) goesBehind(r *run) bool {
 	return p.cfg.BehindAfter > 0 && r.suspicion() >= p.cfg.BehindAfter && !p.cfg.Ordered && !p.usedUp(r)
 }
 
-// putBehind makes released records wait for the others.
+// putBehind moves released records behind the waiting records.
 func (p *Partition) putBehind(s span, f failure) {
 	if p.turns == nil {
 		p.joinLap(s, 0, f)
@@ -97,7 +98,7 @@ func (p *Partition) putBehind(s span, f failure) {
 		}
 		l, _ := p.turns.lanes.at(first)
 		part := span{first, min(last, s.last)}
-		// The rotation needs all records of a member that has died in one lap.
+		// Rotation requires all records of a crashed worker to be in the same lap.
 		if !p.cfg.Fair || !f.reported || !p.joinKeyLap(part, l) {
 			p.joinLap(part, l.priority(), f)
 		}
@@ -124,7 +125,7 @@ func (p *Partition) joinLap(s span, priority uint8, f failure) {
 		l.suspect = failed
 	}
 	l.together = l.together || f.together
-	own.tail.records.remove(s.first, s.last) // Reschedule takes a record out of turn
+	own.tail.records.remove(s.first, s.last) // after Reschedule, a record in the tail can be delivered early
 	p.addToLap(l, s)
 }
 
@@ -149,7 +150,7 @@ func (p *Partition) advanceLaps() {
 	}
 }
 
-// rotate ends a lap, but keeps its tail back if a member may have died at one of its records.
+// rotate ends a lap, but keeps its tail blocked if one of its records may have crashed a worker.
 func (p *Partition) rotate(own *laps, priority uint8) {
 	if own.lap.together {
 		p.cutTail(own)
@@ -160,8 +161,9 @@ func (p *Partition) rotate(own *laps, priority uint8) {
 	}
 }
 
-// tooEarlyToRotate reports whether the records of a lap still wait for the write of their release, or
-// for their backoff. The tail would then have nothing to wait for, and all would come in their old order.
+// tooEarlyToRotate reports whether the records of a lap are still waiting for their release to be stored, or for
+// their backoff. The tail would then be unblocked at once, and all records would be redelivered in their old
+// order.
 func (p *Partition) tooEarlyToRotate(l *lap) bool {
 	if !l.together || !p.isAvailable(l.suspect.offset) {
 		return false
@@ -213,7 +215,7 @@ func (p *Partition) isOver(l *lap, priority uint8) bool {
 	return !some || h.lane().priority() != priority || !p.cfg.Fair && s.first >= end
 }
 
-// endLaps gives all records their places back.
+// endLaps returns the records of all laps to their original positions.
 func (p *Partition) endLaps() {
 	for _, own := range p.laps {
 		p.endLap(&own.tail)
@@ -223,7 +225,7 @@ func (p *Partition) endLaps() {
 	p.endKeyLaps()
 }
 
-// endLap gives the records of l their places back.
+// endLap returns the records of l to their original positions.
 func (p *Partition) endLap(l *lap) {
 	records := l.records
 	*l = lap{}

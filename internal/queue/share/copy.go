@@ -5,9 +5,9 @@ import (
 	"math"
 )
 
-// A mirror keeps a copy of a partition's state in another cluster. A copy is a [Stored] whose start stays 0, and whose first
-// batch covers the records below the original's start. So a copy is nothing but a state for each offset, and any part of it
-// can be read or replaced by itself.
+// A mirror keeps a copy of a partition's state in another cluster. A copy is a [Stored] whose start is always 0,
+// and whose first batch covers the records below the original's start. It is therefore just a map from offsets to
+// states, and any range of it can be read or replaced independently.
 
 // Portable returns the batch without the fields that are valid only in its own cluster. A delivery that is under way
 // becomes an interrupted one, because a failover is not the job's fault. Its lock becomes a delay: the worker may still be
@@ -28,15 +28,15 @@ func (b Batch) Portable() Batch {
 	if b.Owner != "" || b.Transaction.ID != "" {
 		plain.Interruptions = min(b.Interruptions+1, MaxInterruptions)
 	}
-	if b.OwnDelayIsOver() && b.Cause&onHold == 0 { // otherwise the record's header has the time
+	if b.OwnDelayIsOver() && b.Cause&onHold == 0 { // otherwise the due time can be read from the record's header
 		plain.NotBefore = b.NotBefore
 	}
 	plain.Interruptions = int8(min(int16(plain.Interruptions), plain.Deliveries))
 	return plain
 }
 
-// CopyPart returns a part of the copy of a state, from an offset on, as packed chunks of about that many bytes in all.
-// next is where the next part begins, or 0.
+// CopyPart returns the portable state from an offset on, as packed chunks whose total size is about bytes. next is
+// where the next part begins, or 0 after the last part.
 func (s *Stored) CopyPart(from int64, bytes int) (chunks [][]byte, next int64) {
 	if from < s.start {
 		chunks = append(chunks, Pack(nil, []Batch{{First: from, Last: s.start - 1, Status: Acknowledged}}))
@@ -149,8 +149,8 @@ func Differences(a, b *Stored, from int64) iter.Seq2[Batch, Batch] {
 	}
 }
 
-// Reopened returns a copy with the records that are finished in s and open in a later copy, as after a redrive or a
-// rewind. It returns s itself if there are none.
+// Reopened returns a copy of s in which the finished records that are unfinished in later take their state from
+// later, as after a redrive or a rewind. It returns s itself if there are no such records.
 func (s *Stored) Reopened(later *Stored) *Stored {
 	result := s
 	for was, is := range Differences(s, later, 0) {

@@ -19,7 +19,8 @@ func (p *Partition) CutOff() int64 { return p.cutOff }
 // Running returns how many records count against the queue's concurrency limit.
 func (p *Partition) Running() int64 { return p.counts[Acquired] - p.cutOff }
 
-// awaitRenewal cuts off an acquired run unless it is renewed within a time, if it is pushed. The run must not be in the indexes.
+// awaitRenewal sets the deadline by which a pushed run must be renewed, or else be cut off. It ignores other runs.
+// The run must not be in the indexes.
 func (p *Partition) awaitRenewal(r *run, within time.Duration) {
 	if r.owner.pushes {
 		r.cutOff = false

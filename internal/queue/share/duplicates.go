@@ -2,11 +2,11 @@ package share
 
 import "time"
 
-// In a group with Config.Dedup, the caller lets each record claim its id before it passes the record
-// to See or Acquire. Claims are not stored here: they are repeated after a restore.
+// With Config.Dedup, the caller claims each record's deduplication id before it passes the record to See or
+// Acquire. Claims are not stored here, and are repeated after a restore.
 
-// mayBeDuplicate reports whether a run in memory waits for its first delivery. A record that was
-// delivered is a job already, and so is one that an operator has brought back.
+// mayBeDuplicate reports whether a run in memory is waiting for its first delivery. A record that has been
+// delivered or redriven is never dropped as a duplicate.
 func (r *run) mayBeDuplicate() bool {
 	return r.available() && r.deliveries == 0 && !r.cause.redriven()
 }
@@ -16,8 +16,7 @@ func (p *Partition) MayBeDuplicate(offset int64) bool {
 	return offset >= p.end || offset >= p.start && p.at(offset).mayBeDuplicate()
 }
 
-// NextClaim returns an offset from which records may have to claim their ids. Those between from and
-// it need not.
+// NextClaim skips the records, starting at from, that need not claim an id, and returns the first offset that may have to.
 func (p *Partition) NextClaim(from int64) int64 {
 	from = max(from, p.start, p.logStart)
 	for r := range overlapping(p.runs.at, from, p.end-1) {
@@ -29,7 +28,7 @@ func (p *Partition) NextClaim(from int64) int64 {
 	return from
 }
 
-// DropDuplicates finishes records that have lost their claims. offsets must ascend.
+// DropDuplicates finishes records whose ids were claimed by other records. offsets must be in ascending order.
 func (p *Partition) DropDuplicates(now time.Time, offsets []int64) {
 	p.Tick(now)
 	for i := 0; i < len(offsets); i++ {
@@ -46,6 +45,5 @@ func (p *Partition) DropDuplicates(now time.Time, offsets []int64) {
 	p.advance()
 }
 
-// Stored reports whether all changes that must be stored are. If not, Written returns the token when
-// they are.
+// Stored reports whether all changes that must be durable have been stored. If not, Written returns the token once they are.
 func (p *Partition) Stored(token any) (done bool) { return p.awaitAll(token) }

@@ -1,7 +1,8 @@
 package share
 
-// A delay from a record's header is in the state only if the leader has read the record, and it is stored only if a
-// write has followed. When delays are turned off, all such delays end, so that the result depends on neither.
+// A delay from a record's header is in the state only if the leader has read the record, and is stored only if a
+// write has followed. Turning delays off ends all header delays, so that the result does not depend on what
+// happens to have been read or stored.
 
 // isHeaderDelay reports whether a record that is held back waits because of its own header, and not for
 // a retry, a snooze or a time that an operator has set.
@@ -28,7 +29,7 @@ func (p *Partition) HeaderDelays() (records int64) {
 	return records
 }
 
-// endHeaderDelays makes those records ready. The change is not stored, because the next leader makes it too.
+// endHeaderDelays ends all delays that come from headers. The change is not stored, because the next leader repeats it.
 func (p *Partition) endHeaderDelays() {
 	for offset := p.start; offset < p.end && p.held > 0; {
 		r := p.runs.at(offset)

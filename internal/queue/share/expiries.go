@@ -17,28 +17,28 @@ type expiry struct {
 	at int64
 }
 
-// expiries is an index of expiries by time. Those of neighbouring records form a block, which is
-// sorted by time and packed into a page. So a million records with times of their own take 2,000
-// blocks in memory, and about 6 MB of pages. A record that is finished stays in its block until its
-// time comes, or until all records of the block are finished.
+// expiries is an index of expiries by time. The expiries of neighbouring records form a block, which is sorted by
+// time and packed into a page. A million records with distinct times need 2,000 blocks in memory, and about 6 MB
+// of pages. A finished record stays in its block until its expiry time, or until all records of the block are
+// finished.
 type expiries struct {
 	pages            *spill.Store
 	recent           []expiry // not in a block yet
 	recentAt         int64    // the earliest time in recent
 	byOffset, byTime *sorted.TreeField[*expiryBlock]
-	blocks           int64 // how many were made
+	blocks           int64 // how many blocks have been created
 	buf              []byte
 	err              error // the first error from reading a page
 }
 
-// expiryBlock holds expiries. Each is packed as three uvarints: its time less that of the one before,
-// its first offset less the block's, and its records less one.
+// expiryBlock holds expiries. Each is packed as three uvarints: the time since the previous expiry, its first
+// offset relative to the block's, and its record count minus one.
 type expiryBlock struct {
-	span         // all of its records are in it
+	span         // covers all records of the block
 	number int64 // tells apart blocks with the same first offset or time
 	page   *spill.Page
 	at     int64 // the time of the next expiry
-	next   int   // where in the page the offset of that expiry is
+	next   int   // the position in the page of that expiry's offset field
 }
 
 // expiryBlockMemory is the approximate size of a block with its index entries, without its page.
@@ -113,8 +113,8 @@ func (x *expiries) next() (at int64, ok bool) {
 	return at, at != math.MaxInt64
 }
 
-// due calls expire with the records whose time is not after now, and removes them, until it returns
-// false.
+// due calls expire for each range that expires at or before now, and removes the range from the index. If expire
+// returns false, the range stays for a later call.
 func (x *expiries) due(now int64, expire func(span) (done bool)) {
 	for b, ok := sorted.Tree(x.byTime).Min(); ok && b.at <= now; b, ok = sorted.Tree(x.byTime).Min() {
 		if !x.dueIn(b, now, expire) {
@@ -126,7 +126,7 @@ func (x *expiries) due(now int64, expire func(span) (done bool)) {
 	}
 }
 
-// dueIn is due for one block. It reports whether the block has no more that are due.
+// dueIn processes the due expiries of one block, and reports whether it has processed all of them.
 func (x *expiries) dueIn(b *expiryBlock, now int64, expire func(span) (done bool)) bool {
 	packed, err := b.page.Read(&x.buf)
 	if err != nil {
@@ -149,7 +149,7 @@ func (x *expiries) dueIn(b *expiryBlock, now int64, expire func(span) (done bool
 	return b.at > now
 }
 
-// forget removes the blocks that have no records outside of s.
+// forget removes the blocks that lie entirely within s.
 func (x *expiries) forget(s span) {
 	var within []*expiryBlock
 	sorted.Tree(x.byOffset).Ascend(&expiryBlock{span: s}, func(b *expiryBlock) bool {

@@ -7,16 +7,17 @@ import (
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 
-// A record expires at a time that the caller reads from the log, with its key and delay (see.go).
-// These times are not stored, so a new leader reads the unfinished records again. A record that a
-// member holds when its time comes is left to the member, and expires if it is released.
+// The caller reads a record's expiry time from the log, together with its key and delay (see.go). These times are
+// not stored, so a new leader reads the unfinished records again. A record that is locked at its expiry time stays
+// with its worker, and expires only if it is released.
 
-// Expiry says when the records of a group expire. With its zero value none does.
+// Expiry configures when the records of a group expire. The zero value disables expiry.
 type Expiry struct {
 	TTL     time.Duration // how long a record may wait; 0: without limit
-	Headers bool          // a record may have a shorter time of its own
+	Headers bool          // a record's header may set a shorter TTL
 	Drop    bool          // an expired record does not become a dead letter
-	// FromPublished lets the time count in the queues that a dead letter comes from, and during a delay that is shorter.
+	// FromPublished counts the TTL from the original publish. That includes the time that a dead letter spent in
+	// earlier queues, and a delay that is shorter than the TTL.
 	FromPublished bool
 	Held          bool // nothing expires for now, because the cluster was restored
 	Delivers      bool // the queue only delays messages, and passes them on when they expire
@@ -25,7 +26,7 @@ type Expiry struct {
 // On reports whether records can expire.
 func (e Expiry) On() bool { return (e.TTL > 0 || e.Headers) && !e.Held }
 
-// Expiring is neighbouring records that expire at the same time.
+// Expiring is a range of records that expire at the same time.
 type Expiring struct {
 	First, Last int64
 	At          int64 // in Unix milliseconds
@@ -33,21 +34,21 @@ type Expiring struct {
 	Invalid string
 }
 
-// expiryStep is the unit to which the timer of expiries is rounded up, so that the records of an
-// idle queue expire with few writes. No record is delivered after its time all the same.
+// expiryStep is the granularity to which the expiry timer is rounded up, so that the records of an idle queue
+// expire with few writes. Despite the rounding, an expired record is never delivered.
 const expiryStep = 100 * time.Millisecond
 
-// configureExpiry has the times of expiry read again if they may have changed.
+// configureExpiry marks the records to be read again if their expiry times may have changed.
 func (p *Partition) configureExpiry(before *Config) {
 	now, was := p.cfg.Expiry, before.Expiry
-	was.Drop = now.Drop // it changes no time
+	was.Drop = now.Drop // Drop does not affect expiry times
 	if now == was && (p.cfg.Later == before.Later || !now.On()) {
 		return
 	}
 	p.ReadExpiriesAgain()
 }
 
-// ReadExpiriesAgain forgets all times of expiry, and has the records read again.
+// ReadExpiriesAgain discards all expiry times, and marks the records to be read again.
 func (p *Partition) ReadExpiriesAgain() {
 	for _, o := range p.owners {
 		for r := range o.runs {
@@ -80,8 +81,8 @@ func (p *Partition) seeExpiries(all []Expiring, s span) {
 	}
 }
 
-// expireDue ends the records whose time has come. It stops if too many changes wait for a write.
-// Nothing is delivered then, and the next Tick goes on.
+// expireDue expires the records that are due. It stops if too many changes are waiting for a write. Nothing is
+// delivered in that state, and the next Tick continues.
 func (p *Partition) expireDue() {
 	if p.expiries == nil {
 		return
@@ -93,7 +94,7 @@ func (p *Partition) expireDue() {
 		changes := p.changes
 		p.expire(s)
 		if _, unseen := p.unseen.within(s.first, s.last); unseen && p.order != nil && p.changes != changes && p.urgent {
-			p.order.after = p.round // their keys are not known, so every key may have to wait for that
+			p.order.after = p.round // their keys are unknown, so all keys must wait until this write is stored
 		}
 		p.pageOutIfMany()
 		return true
@@ -114,8 +115,8 @@ func (p *Partition) nextExpiry() instant {
 	return p.after(min(rounded.Sub(p.wall(p.now)), longestSleep))
 }
 
-// expire ends the available records in s, and marks the locked ones. Records that an operator has
-// brought back or rescheduled do not expire, or that would be of no use.
+// expire removes the available records in s, and marks the locked ones as expired. Redriven and rescheduled
+// records never expire, because that would undo the operator's action.
 func (p *Partition) expire(s span) {
 	for offset := max(s.first, p.start); offset <= s.last; {
 		r := p.runs.at(offset)
@@ -135,11 +136,11 @@ func (p *Partition) expire(s span) {
 	}
 }
 
-// removes reports whether the group has a rule about how long or how many records may wait.
+// removes reports whether the group removes or limits waiting records, by expiry, a length limit or replacement.
 func (c *Config) removes() bool { return c.Expiry.On() || c.Length.On || c.ReplaceFor > 0 }
 
-// remove gives up available records of the run r by a rule of the queue. Those that have gone round a
-// cycle of dead letters without a delivery are dropped, so that the cycle ends.
+// remove drops or dead-letters the available records s of the run r. Records that have come back through a cycle
+// of dead-letter queues without being delivered are always dropped, so that the cycle ends.
 func (p *Partition) remove(r *run, s span, cause Cause, drop bool) {
 	if drop || !p.cfg.DeadLetters || r.cause.is(cameRound) && r.deliveries == 0 {
 		p.counters.Dropped += s.last - s.first + 1

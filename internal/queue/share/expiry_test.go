@@ -42,7 +42,7 @@ func TestManyRecordsExpire(t *testing.T) {
 	for _, passed := range []int64{1, records / 2, records} {
 		later := now.Add(time.Duration(passed) * time.Second)
 		p.Tick(later)
-		if _, _, ok := p.Next(later); p.pending > mostPending || ok && p.Ready() != records-passed {
+		if _, _, ok := p.Next(later); p.pending > maxPending || ok && p.Ready() != records-passed {
 			t.Fatalf("after %d s: %d changes wait, and %d records are ready", passed, p.pending, p.Ready())
 		}
 		if store(p, later); p.Ready() != records-passed {

@@ -7,8 +7,7 @@ import "github.com/fanfold/fanfold/internal/queue/spill"
 type Flow struct {
 	// Ready is how many records were ready both at the start and at the end of the period.
 	Ready int64 `json:",omitzero"`
-	// Allowed is the part of Ready that the limits of keys and the lock limit would have let start.
-	// It is a lower bound.
+	// Allowed is a lower bound for how many of the Ready records the per-key limits and the lock limit would have allowed to start.
 	Allowed int64 `json:",omitzero"`
 	// Delivered leaves out the records that were returned before a worker started them.
 	Delivered int64 `json:",omitzero"`
@@ -22,12 +21,12 @@ type Flow struct {
 	FetchSeconds float64 `json:",omitzero"`
 	// FailedTakes counts the takes and fetches that have ended with an error. Their workers are idle, but do not wait.
 	FailedTakes int64 `json:",omitzero"`
-	// Cause is what the partition knows to be in the way of its records, or empty.
+	// Cause describes what is blocking delivery, if the partition knows.
 	Cause string `json:",omitzero"`
 }
 
-// StartableKeys returns how many keys have a ready record and are neither held nor full, in a group
-// with Config.KeyLimits. Each ready record without a key counts as a key. It stops counting at most.
+// StartableKeys counts the keys that have a ready record and are neither held nor at their limit, in a group with
+// Config.KeyLimits. Each ready record without a key counts as one key. The result is capped by most.
 func (p *Partition) StartableKeys(most int64, full func(key uint64) bool) (keys int64) {
 	t := p.turns
 	if t == nil {

@@ -6,14 +6,14 @@ import "github.com/fanfold/fanfold/internal/queue/spill"
 // not change, so they count as ready. Holds are not stored, and they end when Config.Priorities, Fair
 // or KeyLimits changes. The key 0 stands for the records without a key.
 
-// HoldKey makes the records of a key wait until ResumeKey, also those that come later.
+// HoldKey suspends the delivery of a key's current and future records until ResumeKey.
 func (p *Partition) HoldKey(key uint64) {
 	if p.cfg.KeyLimits {
 		p.turns.held[key] = struct{}{}
 	}
 }
 
-// ResumeKey ends HoldKey. The key has kept its place among the turns.
+// ResumeKey undoes HoldKey. The key keeps its position in the delivery order.
 func (p *Partition) ResumeKey(key uint64) {
 	if !p.KeyHeld(key) {
 		return
@@ -52,9 +52,9 @@ func (t *turns) isParked(l lane) bool {
 	return ok && at.A == int64(l)
 }
 
-// KeyAt returns the key of a record that is not finished, or whose end is not stored yet. The
-// unfinished records up to last have it too. ok is false if the record is not seen, or if the log no
-// longer has it.
+// KeyAt returns the key of a record that is unfinished, or whose finished state is not stored yet. All unfinished
+// records from offset to last have the same key. ok is false if the record has not been seen, or is no longer in
+// the log.
 func (p *Partition) KeyAt(offset int64) (key uint64, last int64, ok bool) {
 	if p.turns == nil || offset >= p.end || offset < p.logStart {
 		return 0, 0, false
@@ -67,8 +67,8 @@ func (p *Partition) KeyAt(offset int64) (key uint64, last int64, ok bool) {
 	return l.key(), last, last >= offset
 }
 
-// NextKeys yields the keys whose turns come next, in that order, among the seen records of the highest priority.
-// The caller may hold a key that it gets.
+// NextKeys yields keys in delivery order, for the seen records of the highest priority. The caller may call
+// HoldKey on a yielded key.
 func (p *Partition) NextKeys(yield func(key uint64) bool) {
 	if p.turns == nil {
 		return
@@ -86,8 +86,8 @@ func (p *Partition) NextKeys(yield func(key uint64) bool) {
 	}
 }
 
-// Deliverable returns how many records are ready and have no key that is held, but no more than most.
-// While a key is held, records that are not seen do not count.
+// Deliverable counts the ready records whose keys are not held. The result is capped by most. While any key is
+// held, unseen records do not count.
 func (p *Partition) Deliverable(most int64) (records int64) {
 	if p.HeldKeys() == 0 {
 		return min(most, p.Ready())
@@ -102,14 +102,14 @@ func (p *Partition) Deliverable(most int64) (records int64) {
 	return min(records, most)
 }
 
-// readyInLane counts the ready records of a lane. It stops when it has found most.
+// readyInLane counts the ready records of a lane, and stops early once the count reaches most.
 func (p *Partition) readyInLane(l lane, most int64) (records int64) {
 	t := p.turns
 	for at, ok := t.starts.From(spill.Pair{A: int64(l)}); ok && at.A == int64(l) && records < most; at, ok = t.starts.From(at) {
 		next := at.B
 		for r, first := p.readyFrom(next); r != nil && first < t.listedTo && records < most; r, first = p.readyFrom(next) {
-			its, last := t.lanes.at(first)
-			if its != l {
+			recordLane, last := t.lanes.at(first)
+			if recordLane != l {
 				break
 			}
 			next = min(last, r.last, t.listedTo-1) + 1
@@ -120,7 +120,8 @@ func (p *Partition) readyInLane(l lane, most int64) (records int64) {
 	return records
 }
 
-// admit returns how many of n ready records from offset on Limits.Admit lets the member acquire.
+// admit asks Limits.Admit how many of the n ready records at offset the member may acquire. It holds their key if
+// the result is 0.
 func (a *acquisition) admit(offset, n int64) int64 {
 	if a.limits.Admit == nil || !a.p.cfg.KeyLimits {
 		return n

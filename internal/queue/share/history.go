@@ -7,13 +7,14 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// A record's history is a part of its state, so it is stored, paged out and backed up with it. It ends when the record
-// is finished, or moves into the dead letter. A record that succeeds at once never has one.
+// A record's attempt history is part of its state, so it is stored, paged out and backed up with that state. The
+// history is discarded when the record is finished, or moved into its dead letter. A record that succeeds on its
+// first attempt never has a history.
 
 // HistoryBytes returns the size of all histories of the partition.
 func (p *Partition) HistoryBytes() int64 { return p.historyBytes }
 
-// LimitHistories sets the size of all histories above which each history that changes is abridged.
+// LimitHistories sets a budget for the total size of the histories. Above it, a history is abridged whenever it changes.
 func (p *Partition) LimitHistories(bytes int64) { p.historyLimit = bytes }
 
 // record adds the attempt of an acquired run to its history. The run must not be in the indexes.
@@ -28,11 +29,11 @@ func (p *Partition) record(r *run, outcome queuewire.Outcome, counted bool, o *O
 	if a.Error.Type == "" && a.Error.Message == "" {
 		a.Error.Message = queuewire.ClipMiddle(o.Reason, queuewire.MaxErrorMessageBytes)
 	}
-	h, _ := r.history.Unpack() // this package has packed it
+	h, _ := r.history.Unpack() // it cannot fail, because this package packed the history
 	h.Attempts = append(h.Attempts, a)
 	dies := outcome == queuewire.OutcomeRejected || counted && p.usedUp(r)
-	if dies && p.counts[Archiving] < fewDeadLetters {
-		r.history = h.Pack() // the dead letter takes it off the node's budget in a moment
+	if dies && p.counts[Archiving] < maxUnabridgedDeadLetters {
+		r.history = h.Pack() // do not abridge it, because it is about to move into the dead letter
 	} else {
 		r.history = p.pack(&h)
 	}
@@ -41,7 +42,7 @@ func (p *Partition) record(r *run, outcome queuewire.Outcome, counted bool, o *O
 // wasNacked reports whether the worker of an earlier delivery of r has itself reported a failure or an interruption.
 // It returns false if the history does not have that delivery.
 func (r *run) wasNacked(delivery int16) bool {
-	h, _ := r.history.Unpack() // this package has packed it
+	h, _ := r.history.Unpack() // it cannot fail, because this package packed the history
 	// The delivery count leaves out snoozes.
 	attempts := slices.DeleteFunc(h.Attempts, func(a queuewire.Attempt) bool { return a.Outcome == queuewire.OutcomeSnoozed })
 	i := len(attempts) - 1 - int(r.deliveries-delivery)
@@ -52,10 +53,10 @@ func (r *run) wasNacked(delivery int16) bool {
 	return a.Outcome == queuewire.OutcomeFailed || a.Outcome == queuewire.OutcomeInterrupted && a.Error.Message != lockExpiredText
 }
 
-// fewDeadLetters is how many records may wait for their dead letters before the histories of further ones are abridged too.
-const fewDeadLetters = 1000
+// maxUnabridgedDeadLetters is how many records may wait for their dead letters before the histories of further ones are abridged too.
+const maxUnabridgedDeadLetters = 1000
 
-// attemptOf returns the attempt of an acquired run so far.
+// attemptOf describes the current attempt of an acquired run.
 func (p *Partition) attemptOf(r *run) queuewire.Attempt {
 	a := queuewire.Attempt{StartedMillis: r.started, Worker: r.owner.worker.Name}
 	if r.started != 0 {
@@ -77,7 +78,7 @@ func (p *Partition) History(offset int64) queuewire.History {
 	if r == nil || !p.cfg.RecordsAttempts {
 		return queuewire.History{}
 	}
-	h, _ := r.history.Unpack() // this package has packed it
+	h, _ := r.history.Unpack() // it cannot fail, because this package packed the history
 	if r.status == Acquired && !r.owner.looks && !p.awaitsIsolation(r) {
 		h.Attempts = append(h.Attempts, p.attemptOf(r))
 	}

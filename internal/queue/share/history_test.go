@@ -128,7 +128,7 @@ func TestAbortAfterACrashIsALostWorker(t *testing.T) {
 func TestManyKillsInShutdownsLeadToIsolation(t *testing.T) {
 	f := newFailing(t, Config{DeliveryLimit: 3, RecordsAttempts: true}, 1)
 	var waits []time.Duration
-	for range killsInShutdown + lossesToIsolate + 3 {
+	for range maxShutdownKills + lossesToIsolate + 3 {
 		if wait := IsolationWait(f.takeAll("a")[0].Losses); wait > 0 {
 			waits = append(waits, wait)
 		}

@@ -2,26 +2,29 @@ package share
 
 import "time"
 
-// A record that crashes its worker also ends the attempts of all records that the worker has. To find the guilty one
-// without counting attempts against the others, a record whose workers were lost twice in a row is a suspect. A worker
-// that supports isolation lets its other jobs finish, confirms with ExtendAlone that it has none left, and runs
-// nothing else. Only then does the loss of such a worker count.
+// A record that crashes its worker also ends the attempts of the worker's other records. Isolation finds the cause
+// without counting attempts against those other records. A record becomes a suspect when two of its workers in a
+// row are lost. A worker that supports isolation lets its other jobs finish, confirms with ExtendAlone that it has
+// none left, and runs only the suspect. The loss of such a worker counts as an attempt only after that
+// confirmation.
 //
-// The worker has to confirm, because no leader can know what else a worker has: its other jobs may be from other
-// partitions or queues. The loss of any other worker always counts, or a crashing record would never become a dead letter.
+// The worker has to confirm because its other jobs may come from other partitions or queues, which this leader
+// cannot see. The loss of a worker that does not support isolation always counts, because a crashing record would
+// otherwise never become a dead letter.
 //
-// A worker pauses its other work only for IsolationWait, because any job may be long, or may wait for another one. If
-// its other jobs have not ended by then, it starts the suspect beside them, without confirming. If the suspect has not
-// ended, it withdraws the confirmation with ExtendNotAlone. Most suspects are innocent and succeed, and the guilty one gets
-// a longer pause each time.
+// A worker pauses its other work for at most IsolationWait, because a job may be long or may wait for another job.
+// If its other jobs are still running by then, the worker starts the suspect alongside them, without confirming.
+// If the suspect is still running, the worker withdraws its confirmation with ExtendNotAlone. Most suspects are
+// harmless and succeed, and a record that keeps crashing gets a longer pause each time.
 
 const (
-	// lossesToIsolate is after how many lost workers in a row a record is a suspect.
+	// lossesToIsolate is the number of consecutive lost workers that makes a record a suspect.
 	lossesToIsolate = 2
-	// mostLosses ends the growth of IsolationWait, at about 11 hours.
-	mostLosses = 8
-	// leastIsolatedLimit is the lowest delivery limit with isolation. Whoever sets a lower one wants few deliveries.
-	leastIsolatedLimit = 3
+	// maxLosses caps the loss count, which limits IsolationWait to about 11 hours.
+	maxLosses = 8
+	// minLimitForIsolation is the lowest delivery limit at which isolation is used. A user who sets a lower limit does
+	// not want the extra deliveries.
+	minLimitForIsolation = 3
 )
 
 // IsolationWait returns how long a worker may pause its other work for a suspect (Delivery.Losses): 10 seconds
@@ -30,7 +33,7 @@ func IsolationWait(losses int8) time.Duration {
 	if losses < lossesToIsolate {
 		return 0
 	}
-	return 10 * time.Second << (2 * (min(losses, mostLosses) - lossesToIsolate))
+	return 10 * time.Second << (2 * (min(losses, maxLosses) - lossesToIsolate))
 }
 
 // Worker is what the partition knows about the program behind a member.
@@ -44,12 +47,12 @@ type Worker struct {
 
 // IsLastAttempt reports whether the failure of an attempt, counted from 1, would reach a delivery limit, so that
 // a worker which does not isolate should not run it together with other such attempts.
-func IsLastAttempt(attempt, limit int) bool { return limit >= leastIsolatedLimit && attempt >= limit }
+func IsLastAttempt(attempt, limit int) bool { return limit >= minLimitForIsolation && attempt >= limit }
 
 // isolates reports whether the group's settings let a worker isolate records.
 func (p *Partition) isolates(w *Worker) bool {
 	limit := p.cfg.DeliveryLimit
-	return w.Isolates && p.cfg.RecordsAttempts && !p.cfg.NoRenewal && (limit <= 0 || limit >= leastIsolatedLimit)
+	return w.Isolates && p.cfg.RecordsAttempts && !p.cfg.NoRenewal && (limit <= 0 || limit >= minLimitForIsolation)
 }
 
 // LossLimit returns the delivery limit if the loss of a worker would count as an attempt of all its records, including those
@@ -69,8 +72,8 @@ func (p *Partition) isSuspect(r *run, w *Worker) bool {
 // forgives reports whether the loss of an acquired run's worker may be the fault of another record.
 func (p *Partition) forgives(r *run) bool { return p.isolates(&r.owner.worker) && !r.alone }
 
-// noteCompany applies what an extension says about the worker's other jobs. A withdrawal is final, because a worker may
-// repeat ExtendAlone on several connections, and one of those requests may arrive late.
+// noteCompany records whether the worker runs r alone, as reported by a lock extension. ExtendNotAlone is final,
+// because a worker may repeat ExtendAlone on several connections, and one of those requests may arrive late.
 func (r *run) noteCompany(v Verdict) {
 	r.notAlone = r.notAlone || v == ExtendNotAlone
 	r.alone = (r.alone || v == ExtendAlone) && !r.notAlone
@@ -81,7 +84,7 @@ func (p *Partition) noteLosses(r *run, change lossChange) {
 	case change == clearLosses, change == clearFewLosses && r.interruptions < interruptionsOfFailure:
 		r.losses = 0
 	case change == addLoss && p.cfg.RecordsAttempts:
-		r.losses = min(r.losses+1, mostLosses)
+		r.losses = min(r.losses+1, maxLosses)
 	}
 }
 

@@ -22,7 +22,7 @@ type Job struct {
 	Suspect, AwaitsIsolation bool
 }
 
-// Job returns the state of a record that the log has, or has had.
+// Job returns the state of a record. The offset must be below the end of the log.
 func (p *Partition) Job(now time.Time, offset int64) Job {
 	p.Tick(now)
 	r := p.at(offset)
@@ -40,9 +40,9 @@ func (p *Partition) Job(now time.Time, offset int64) Job {
 	return j
 }
 
-// Reschedule sets when an available record may be acquired, in place of its delay or backoff. It keeps its
-// place among the records with its key, and it does not expire any more. Other records are not changed.
-// Written returns the token as for Acknowledge.
+// Reschedule sets when an available record may be acquired, replacing its delay or backoff. The record keeps its
+// position among the records with its key, and no longer expires. A record that is not available is left
+// unchanged. Written returns the token as for Acknowledge.
 func (p *Partition) Reschedule(now time.Time, offset int64, at time.Time, token any) (done bool) {
 	p.Tick(now)
 	p.extend(offset)
@@ -56,8 +56,9 @@ func (p *Partition) Reschedule(now time.Time, offset int64, at time.Time, token 
 	return p.awaitAll(token)
 }
 
-// Hold delays an available record by d, in place of any other delay, and reports whether it has done so. It does not
-// if an earlier Hold still lasts. No write is made for it, so it may end with a change of the leader.
+// Hold delays an available record by d, replacing any other delay. It returns false if the record is not
+// available, or if an earlier Hold is still in effect. A hold causes no write, so it may be lost when the leader
+// changes.
 func (p *Partition) Hold(now time.Time, offset int64, d time.Duration) bool {
 	p.Tick(now)
 	p.extend(offset)
@@ -65,14 +66,14 @@ func (p *Partition) Hold(now time.Time, offset int64, d time.Duration) bool {
 		return false
 	}
 	until := p.heldFor(d)
-	if r := p.at(offset); r.cause&onHold != 0 && r.held() && r.notBefore <= until { // a later end is from before the clock was set back
+	if r := p.at(offset); r.cause&onHold != 0 && r.held() && r.notBefore <= until { // a hold that ends later dates from before the clock was set back
 		return false
 	}
 	p.changeInMemory(offset, offset, func(r *run) { r.notBefore, r.cause = until, r.cause|onHold })
 	return true
 }
 
-// EndHold makes a record ready if its delay is that of Hold.
+// EndHold makes a record ready if it is delayed by Hold.
 func (p *Partition) EndHold(now time.Time, offset int64) {
 	p.Tick(now)
 	if offset < p.end && p.isAvailable(offset) && p.at(offset).cause&onHold != 0 {
@@ -85,7 +86,7 @@ func (p *Partition) EndHold(now time.Time, offset int64) {
 func (p *Partition) Due(now time.Time, most int) []Info {
 	p.Tick(now)
 	var all []Info
-	latest := int64(math.MaxInt64) // no later run is among the first ones
+	latest := int64(math.MaxInt64) // runs that are due after this time cannot be in the result
 	keepFirst := func() {
 		slices.SortFunc(all, func(a, b Info) int { return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.First, b.First)) })
 		if len(all) >= most {
@@ -111,19 +112,20 @@ func (p *Partition) Due(now time.Time, most int) []Info {
 	return all
 }
 
-// The reason of a failed delivery stays with its record until the next failure. It is cut to keptReason bytes,
-// and to shortReason while more than manyRetries records are delayed, so that an outage does not fill the state.
+// The error text of a failed delivery stays with its record until the next failure. It is truncated to
+// keptReasonBytes bytes, or to shortReason while more than manyRetries records are delayed, so that an outage does
+// not inflate the state.
 const (
-	keptReason  = 256
-	manyRetries = 10_000
+	keptReasonBytes = 256
+	manyRetries     = 10_000
 )
 
-// failureOf returns what is kept of the reason of a release.
-func (p *Partition) failureOf(reason string) string {
+// truncateReason truncates the error text of a release to the size that is stored.
+func (p *Partition) truncateReason(reason string) string {
 	if p.held > manyRetries {
 		return shorten(reason, shortReason)
 	}
-	return shorten(reason, keptReason)
+	return shorten(reason, keptReasonBytes)
 }
 
 func shorten(reason string, bytes int) string {

@@ -130,7 +130,7 @@ func TestReasonsOfRetriesAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for offset, bytes := range map[int64]int{0: keptReason, records - 1: shortReason} {
+	for offset, bytes := range map[int64]int{0: keptReasonBytes, records - 1: shortReason} {
 		if got, want := p.Job(now, offset).Reason, failed.Reason[:bytes]+"…"; got != want {
 			t.Errorf("offset %d keeps %q, want %q", offset, got, want)
 		}

@@ -1,11 +1,12 @@
 package share
 
-// In a fair group, a record that is snoozed or keeps failing costs only the turns of its own key. So it goes behind the
-// waiting records of its lane, and not behind the backlog of another key. Such a lap (see behind.go) exists only while
-// its lane has other records, and so has a turn coming. It is looked at in that turn, however many laps there are.
+// In a fair group, a record that is snoozed or keeps failing uses only its own key's turns. So it moves behind the
+// waiting records of its lane, and not behind the backlog of other keys. Such a lap (see behind.go) exists only
+// while its lane has other records, and is therefore due for a turn. The lap is checked during that turn, so the
+// cost does not grow with the number of laps.
 
-// mostKeyLaps bounds their memory. The records of further lanes join the lap of their priority.
-const mostKeyLaps = 100_000
+// maxKeyLaps limits the number of per-key laps, to bound memory. The records of further lanes join the lap of their priority.
+const maxKeyLaps = 100_000
 
 // joinKeyLap puts records behind the others of their lane, if it has any. It returns false if there are too many laps.
 func (p *Partition) joinKeyLap(s span, l lane) bool {
@@ -14,7 +15,7 @@ func (p *Partition) joinKeyLap(s span, l lane) bool {
 		return true
 	}
 	if p.keyLaps[l] == nil {
-		if len(p.keyLaps) >= mostKeyLaps {
+		if len(p.keyLaps) >= maxKeyLaps {
 			return false
 		}
 		if p.keyLaps == nil {

@@ -21,8 +21,8 @@ type Prioritized struct {
 	Priority uint8
 }
 
-// lane names the records that have the same key and priority. The lanes of one key are neighbours
-// when they are sorted, and the highest priority comes first.
+// lane identifies the records that have the same key and priority. In sorted order, the lanes of one key are
+// adjacent, with the highest priority first.
 type lane int64
 
 func laneOf(key uint64, priority uint8) lane { return lane(key<<8 | uint64(^priority)) }
@@ -38,7 +38,7 @@ func (m laneMap) from(offset int64) (spill.Pair, bool) {
 	return m.ranges.From(spill.Pair{A: offset, B: math.MinInt64})
 }
 
-// at returns the lane of a record. The unfinished records up to last are in it too.
+// at returns the lane of a record. All unfinished records from offset to last are in the same lane.
 func (m laneMap) at(offset int64) (l lane, last int64) {
 	if at, ok := m.from(offset); ok {
 		return lane(at.B), at.A
@@ -72,7 +72,7 @@ func (m laneMap) remove(first, last int64) {
 	}
 }
 
-// seeLanes notes the lanes of the records in s, if the group delivers in turns.
+// seeLanes records the lanes of the records in s, if the group has priorities, fairness or per-key limits.
 func (p *Partition) seeLanes(b *Read, s span) {
 	t := p.turns
 	if t == nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// A lease is a member that stands for one take of a caller without a connection. It has a new name
-// each time, so an acknowledgement of an earlier delivery cannot touch a later one.
+// A lease is a temporary member that represents one take by a caller without a connection. Each take gets a new
+// name, so an acknowledgement of an earlier delivery cannot affect a later delivery.
 
 // StoreLocks stores the locks of a member at once. Written returns the token as for Acknowledge.
 func (p *Partition) StoreLocks(now time.Time, member string, token any) (done bool) {
@@ -37,16 +37,17 @@ func (p *Partition) Holds(now time.Time, member string, offset int64) bool {
 	return r != nil && r.page == nil && r.status == Acquired && r.owner.holder == holder{member: member}
 }
 
-// Terms are the stricter and the looser rules that a lease may ask for. With the zero value, all that
-// counts is whether it has the lock.
+// Terms tighten or relax the conditions under which a lease may acknowledge a record. With the zero value, the
+// lease only has to hold the lock.
 type Terms struct {
 	// Deliveries is the delivery count that the caller has seen, or 0 if it does not know that.
 	Deliveries int16
-	// Exact makes the lease count only for that delivery, because a lease whose name is used again may have a later one.
-	// It also limits a lock to queuewire.MaxLock after the delivery, unless a new leader does not know that time.
+	// Exact accepts the acknowledgement only for the delivery given by Deliveries, because a lease whose name is
+	// reused may hold a later delivery. It also limits the lock to queuewire.MaxLock after the delivery, unless a
+	// change of leader has lost the delivery time.
 	Exact bool
-	// Late lets a lease whose lock has run out go on, if nobody has the record. With Exact, that is so even after the
-	// lease has itself released the record, as in SQS.
+	// Late accepts the acknowledgement after the lock has expired, if no other member holds the record. With Exact, it
+	// does so even after the lease has itself released the record, as in SQS.
 	Late bool
 	// NextTake, unless it is 0, is the take (Worker.Take) whose locks an ack should be stored with.
 	NextTake uint64
@@ -59,9 +60,9 @@ type Standing byte
 const (
 	Lost     Standing = 0
 	Held     Standing = 1
-	Finished Standing = 2 // by whatever means
-	TooLong  Standing = 3 // it is held, but the renewal goes beyond the limit of Terms.Exact
-	// These say that it is held, but that its stop refuses the acknowledgement.
+	Finished Standing = 2 // the record is finished, for any reason
+	TooLong  Standing = 3 // the lease holds the lock, but the renewal exceeds the limit of Terms.Exact
+	// With these two, the lease holds the lock, but the delivery is stopped (stop.go) and the verdict is refused.
 	HasOverrun  Standing = 4
 	IsCancelled Standing = 5
 )
@@ -69,8 +70,8 @@ const (
 // HasLock reports whether the caller of Stand must acknowledge the record. That also ends a stopped delivery.
 func (s Standing) HasLock() bool { return s == Held || s == HasOverrun || s == IsCancelled }
 
-// Stand returns the standing of a lease that is about to acknowledge a record. It locks the record for a
-// late one, so after Held the caller must acknowledge it.
+// Stand checks whether a lease may acknowledge a record. If it accepts a late acknowledgement, it locks the record
+// again, so the caller must acknowledge the record whenever the result is Held.
 func (p *Partition) Stand(now time.Time, member string, offset int64, v Verdict, o *Options, terms Terms) Standing {
 	if p.Holds(now, member, offset) {
 		return p.standingOfHolder(p.runs.at(offset), v, o, terms)
@@ -115,39 +116,40 @@ func (p *Partition) exceedsMaxLock(r *run, lock time.Duration) bool {
 	return r.since != 0 && time.Duration(p.now-r.since).Truncate(time.Second)+lock > queuewire.MaxLock
 }
 
-// acceptsLate reports whether the verdict of a lease counts for an unfinished record whose lock it no longer has.
+// acceptsLate reports whether a verdict is accepted from a lease that has lost its lock on an unfinished record.
 func (p *Partition) acceptsLate(r *run, offset int64, v Verdict, terms Terms) bool {
 	switch {
-	case v == Ack && p.isOnlyProlonged(r, offset): // nobody else has it any more
+	case v == Ack && p.isOnlyProlonged(r, offset): // the current holder's own lock time is over
 		return true
 	case r.status != Available || r.deliveries < max(terms.Deliveries, 1):
 		return false
-	case r.reason == queuewire.RanTooLong: // the same answer was refused while it had the lock
+	case r.reason == queuewire.RanTooLong: // this verdict would have been refused even with the lock
 		return false
-	case p.order != nil: // a later record with its key may have been seen as the first
+	case p.order != nil: // a later record with the same key may already have been treated as the first
 		return false
 	case !terms.Exact && r.wasNacked(terms.Deliveries): // an ack after a nack must not cancel the retry
 		return false
 	case v == Ack:
 		return true
-	case r.cause.IsSnoozed(): // a later delivery, which has not counted
+	case r.cause.IsSnoozed(): // a later delivery snoozed it, which the delivery count does not show
 		return false
-	case r.deliveries != terms.Deliveries || p.cfg.Limits.Queue.On() || p.cfg.KeyLimits: // it has no permit
+	case r.deliveries != terms.Deliveries || p.cfg.Limits.Queue.On() || p.cfg.KeyLimits: // it was redelivered, or would run without a permit
 		return false
 	}
-	return !v.Extends() || p.cfg.MaxRunning == 0 // otherwise its running time would begin anew
+	return !v.Extends() || p.cfg.MaxRunning == 0 // an extension would restart the running time
 }
 
-// Prolong is an Extend for a late lease whose record has been delivered again. Nobody gets the record for that long.
-// It never shortens a lock or a delay, and the record stays with the member that has it. The result is Held if
-// that has worked, but the caller must not acknowledge the record. With the lock None nothing changes.
+// Prolong handles an Extend from a late lease whose record has since been redelivered. It prevents further
+// deliveries for the duration lock. It never shortens a lock or a delay, and the record stays with its current
+// holder. On success it returns Held, but the caller must not acknowledge the record. If lock is None, nothing
+// changes.
 func (p *Partition) Prolong(now time.Time, offset int64, lock time.Duration, terms Terms) Standing {
 	p.Tick(now)
 	if !terms.Late || p.order != nil || offset < p.start || offset >= p.end {
 		return Lost
 	}
 	r := p.at(offset)
-	isLocked := r.status == Acquired && r.deliveries >= terms.Deliveries // the same number: one delivery has not counted
+	isLocked := r.status == Acquired && r.deliveries >= terms.Deliveries // the counts are equal if a delivery was not counted
 	isWaiting := r.status == Available && r.deliveries > terms.Deliveries
 	lock = cmp.Or(lock, p.cfg.LockDuration)
 	switch {
@@ -168,10 +170,11 @@ func (p *Partition) Prolong(now time.Time, offset int64, lock time.Duration, ter
 	return Held
 }
 
-// prolonged is a lock that Prolong has made longer. It is not stored, so for a new leader the holder has all of the lock.
+// prolonged describes a lock that Prolong has extended. It is not stored, so a new leader attributes the whole
+// lock to the current holder.
 type prolonged struct {
-	own  instant // when the time ends that its holder has asked for
-	lock instant // if the lock has another end, the holder has renewed it since
+	own  instant // when the lock would have ended without Prolong
+	lock instant // the end that Prolong set; if the run's lock differs, the holder has renewed it since
 }
 
 func (p *Partition) noteProlonged(r *run, offset int64, lock instant) {
@@ -208,8 +211,8 @@ func (p *Partition) Renew(now time.Time, member string, lock time.Duration, toke
 	return has, len(has) == 0 || p.awaitAll(token)
 }
 
-// Clear is Discard for all records up to last, and also finishes those that members have. Only records
-// in a transaction, and those that wait for their dead letter, stay.
+// Clear is Discard for all records up to last, and also finishes locked records. It keeps only records that are in
+// a transaction or are waiting for their dead letter.
 func (p *Partition) Clear(now time.Time, last int64, token any) (done bool) {
 	p.Tick(now)
 	for _, s := range p.locked() {

@@ -8,14 +8,14 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
 
-// The length of a partition is its available records, also the delayed and the blocked ones. Records
-// that a member holds do not count. The caller refuses new records at the limit, or calls Trim.
+// The length of a partition is the number of its available records, including delayed and blocked ones. Locked
+// records do not count. At the limit, the caller either refuses new records or calls Trim.
 
 // Length limits the records that wait. With its zero value there is no limit.
 type Length struct {
 	On         bool
 	Records    int64 // NoLimit: any number
-	Bytes      int64 // of their values; NoLimit: any number
+	Bytes      int64 // the total size of their values, or NoLimit
 	DropOldest bool  // Trim removes the oldest records beyond the limit
 }
 
@@ -25,7 +25,7 @@ const NoLimit = math.MaxInt64
 // CountsBytes reports whether the sizes of records are needed.
 func (l Length) CountsBytes() bool { return l.On && l.Bytes != NoLimit }
 
-// Part returns the limits of one of a topic's partitions.
+// Part returns one partition's share of a topic's limits.
 func (l Length) Part(partition, partitions int64) Length {
 	part := func(limit int64) int64 {
 		if limit == NoLimit {
@@ -40,10 +40,10 @@ func (l Length) Part(partition, partitions int64) Length {
 // Sized is a record with the size of its value.
 type Sized struct{ Offset, Bytes int64 }
 
-// length is what a partition keeps for its limit.
+// length is the state that is needed to enforce Config.Length.
 type length struct {
 	sizes  *spill.Set // (offset, bytes) of the available and the locked records that were seen; nil: bytes are not counted
-	bytes  int64      // of the available ones among them
+	bytes  int64      // the total size of the available records in sizes
 	oldest int64      // no record below this offset can be trimmed
 }
 
@@ -82,7 +82,7 @@ func (p *Partition) seeSizes(all []Sized, s span) {
 	}
 }
 
-// moved follows a run whose status was another one before.
+// moved updates the length after a run's status has changed from before.
 func (l *length) moved(r *run, before Status) {
 	if r.status == Available {
 		l.oldest = min(l.oldest, r.first)
@@ -124,9 +124,9 @@ func (p *Partition) Length() (records, bytes int64) {
 	return p.counts[Available], bytes
 }
 
-// Trim gives up the oldest available records that are beyond the limit, if the group asks for that.
-// It skips those that an operator has brought back. It does nothing while records are unseen, because
-// these may be no jobs, and it stops if too many changes wait for a write. So call it after each change.
+// Trim removes the oldest available records that exceed the limit, if Length.DropOldest is set. It skips redriven
+// records. It does nothing while records are unseen, because those may turn out not to be jobs, and it stops if
+// too many changes are waiting for a write. So call it after each change.
 func (p *Partition) Trim(now time.Time) {
 	if !p.cfg.Length.DropOldest || !p.tooLong() {
 		return
@@ -161,8 +161,7 @@ func (p *Partition) tooLong() bool {
 	return p.length != nil && (p.counts[Available] > p.cfg.Length.Records || p.length.bytes > p.cfg.Length.Bytes)
 }
 
-// lastToTrim returns up to which offset the available records from first to last must go, so that
-// the others are within the limits.
+// lastToTrim returns the last offset, between first and last, that must be removed to bring the length within its limits.
 func (p *Partition) lastToTrim(first, last int64) int64 {
 	l, end := p.length, first
 	if over := p.counts[Available] - p.cfg.Length.Records; over > 0 {

@@ -1,12 +1,12 @@
 package share
 
-// A member may acquire records only to look at them, and to snooze or return each. It starts none. So whatever
-// becomes of that member or of the leader, no delivery is used up.
+// In a look, a member acquires records only to inspect them, and then snoozes or returns each one. It never starts
+// them, so a look does not count as an attempt even if the member or the leader fails.
 
-// lookLock ends before a lock would be stored.
+// lookLock is the lock duration of a look. It is short enough that the lock is never stored.
 const lookLock = storeLockAfter * 9 / 10
 
-// endLooks takes the records away from such members, so that an operator's change reaches them.
+// endLooks returns all records that are held for a look, so that an operator's change applies to them too.
 func (p *Partition) endLooks() {
 	for _, o := range p.owners {
 		if !o.looks {

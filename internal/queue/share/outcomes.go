@@ -12,7 +12,7 @@ import (
 // Every delivery ends in endAttempt, with one verdict. The table below is the only place that says what a verdict
 // means for the record.
 
-// rule is a row of the table.
+// rule is a row of the table rules.
 type rule struct {
 	outcome queuewire.Outcome // as the history shows it
 	fate    fate
@@ -40,20 +40,21 @@ const (
 type limitKind uint8
 
 const (
-	noLimit           limitKind = iota // the delivery is taken back from the delivery count
+	noLimit           limitKind = iota // the delivery is subtracted from the delivery count again
 	deliveryLimit                      // Config.DeliveryLimit
 	interruptionLimit                  // MaxInterruptions
 )
 
-// lossChange is the effect on the number of workers that were lost in a row while they had the record (isolation.go).
+// lossChange is a verdict's effect on a record's count of consecutive lost workers (isolation.go).
 type lossChange uint8
 
 const (
-	keepLosses  lossChange = iota // the attempt proves nothing
+	keepLosses  lossChange = iota // the attempt does not show whether the record crashes workers
 	addLoss                       // the record may have crashed its worker
 	clearLosses                   // a worker has survived the record
-	// clearFewLosses is clearLosses until the record has had several uncounted deliveries. A handler that snoozes while
-	// the lock of its crashed predecessor lasts would otherwise never lose two workers in a row.
+	// clearFewLosses acts like clearLosses until the record has had several interruptions, and then like keepLosses.
+	// Otherwise a job whose handler snoozes while a lock from the crashed attempt is still held would never lose two
+	// workers in a row.
 	clearFewLosses
 )
 
@@ -90,13 +91,15 @@ var rules = [...]rule{
 
 // Deliveries that count towards the interruption limit stay in the delivery count, because their work may be repeated.
 const (
-	// MaxInterruptions ends a record that makes each of its workers stop, if the group has a delivery limit.
+	// MaxInterruptions is the number of interruptions after which a record is given up, if the group has a delivery
+	// limit. It catches records that make every worker shut down.
 	MaxInterruptions = 100
-	// interruptionsOfFailure is how many interruptions hold a record back as much as one failure does.
+	// interruptionsOfFailure is how many interruptions count as one failure for the backoff and the position in the queue.
 	interruptionsOfFailure = 5
-	// killsInShutdown is up to how many interruptions a kill during a shutdown is one more. Beyond that, the record may be
-	// what makes a supervisor stop its workers, as by using too much memory. Isolation then spares the other records.
-	killsInShutdown = 20
+	// maxShutdownKills is the interruption count up to which a worker that is killed during its shutdown causes only
+	// another interruption. Beyond it the worker counts as lost, because the record may be why a supervisor stops its
+	// workers, for example by using too much memory. Isolation then protects the other records.
+	maxShutdownKills = 20
 )
 
 const interruptedPrefix = "its workers have stopped "
@@ -122,11 +125,12 @@ const (
 // attempts returns the deliveries that count towards the delivery limit.
 func (r *run) attempts() int { return int(r.deliveries) - int(r.interruptions) }
 
-// suspicion is attempts for the backoff and the place in the queue. It grows slowly with interruptions, so
-// that a record which stops its workers lets the others pass long before these reach MaxInterruptions.
+// suspicion returns the failure count that determines the backoff and the position in the queue. Interruptions add
+// a fraction each, so that a record which stops its workers moves behind the other records long before they reach
+// MaxInterruptions.
 func (r *run) suspicion() int { return r.attempts() + int(r.interruptions)/interruptionsOfFailure }
 
-// usedUp reports whether the records of a run have had all their deliveries.
+// usedUp reports whether the records of a run have reached the delivery limit or MaxInterruptions.
 func (p *Partition) usedUp(r *run) bool {
 	return p.cfg.DeliveryLimit > 0 && (r.attempts() >= p.cfg.DeliveryLimit || r.interruptions >= MaxInterruptions)
 }
@@ -175,8 +179,8 @@ func (p *Partition) account(s span, row *rule, o *Options) {
 	})
 }
 
-// noteShutdown applies a renewal by a member that shuts down. Supervisors kill a process whose handlers take too long
-// to return, and that is still a deploy and not a crash.
+// noteShutdown records that the worker of r is shutting down. Supervisors kill a process whose handlers take too
+// long to return, and such a kill must count as a deploy and not as a crash.
 func (p *Partition) noteShutdown(r *run, v Verdict) {
 	switch {
 	case p.cfg.RecordsAttempts:
@@ -218,12 +222,12 @@ func (p *Partition) requeue(r *run, s span, row *rule, o *Options) {
 	together := r.owner.records > 1
 	switch {
 	case outcome == queuewire.OutcomeSnoozed:
-		// No limit ends snoozing, so a few records could otherwise take all the time of the members for ever.
+		// Snoozes are unlimited, so without moving back, a few records could occupy all workers forever.
 		wait = max(o.Delay, time.Millisecond)
 		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !row.inPlace && !r.expired
 		together = false
 	case stopsItsWorkers(r, row, o):
-		wait = max(p.backoff(r), time.Second) // a queue may have no backoff, and may keep all positions
+		wait = max(p.backoff(r), time.Second) // the queue may have no backoff, and may never move records back
 		behind = p.cfg.BehindAfter > 0 && !p.cfg.Ordered && !p.usedUp(r)
 	case row.backoff:
 		wait = o.Delay
@@ -236,7 +240,7 @@ func (p *Partition) requeue(r *run, s span, row *rule, o *Options) {
 	if row.limit != noLimit && p.usedUp(r) { // with LimitAtTake, the next take makes it a dead letter
 		reason = finalReason(r, outcome, o)
 	}
-	reason = p.failureOf(reason)
+	reason = p.truncateReason(reason)
 	since := r.since
 	p.change(s.first, s.last, func(r *run) {
 		r.end(Available)
@@ -279,7 +283,7 @@ func reasonAfter(r *run, outcome queuewire.Outcome, o *Options) string {
 	case outcome == queuewire.OutcomeInterrupted && r.interruptions >= interruptionsOfFailure:
 		return cmp.Or(r.lastError(), interruptedText(r.interruptions))
 	case outcome == queuewire.OutcomeWorkerLost && r.reason == queuewire.RanTooLong:
-		return "" // Stand takes that text for the end of the latest attempt
+		return "" // Stand would take that text to mean that the latest attempt timed out
 	}
 	return r.reason
 }
@@ -287,13 +291,13 @@ func reasonAfter(r *run, outcome queuewire.Outcome, o *Options) string {
 // finalReason returns the error text of the dead letter of a run that has reached a limit.
 func finalReason(r *run, outcome queuewire.Outcome, o *Options) string {
 	end := o.Reason
-	ofKafka := r.owner.service.kind == Member && !r.owner.worker.Isolates
+	isKafkaClient := r.owner.service.kind == Member && !r.owner.worker.Isolates
 	switch {
 	case outcome == queuewire.OutcomeFailed, outcome == queuewire.OutcomeTimedOut:
 		return end
 	case r.interruptions >= MaxInterruptions:
 		end = interruptedText(r.interruptions)
-	case ofKafka && r.lastError() == "":
+	case isKafkaClient && r.lastError() == "":
 		return "" // the dead letter gets Kafka's text
 	}
 	if previous := r.lastError(); previous != "" && end != "" {
@@ -302,7 +306,8 @@ func finalReason(r *run, outcome queuewire.Outcome, o *Options) string {
 	return cmp.Or(end, r.reason)
 }
 
-// abandon ends the delivery of a run whose member has not answered, and adds it to counter if its worker is lost.
+// abandon ends a delivery that its member has not acknowledged. If the worker counts as lost, it adds the number
+// of records to counter.
 func (p *Partition) abandon(r *run, counter *int64, why string) {
 	mayHaveCrashed := r.stop == Overran && !r.outlived && p.isolates(&r.owner.worker)
 	switch {
@@ -310,7 +315,7 @@ func (p *Partition) abandon(r *run, counter *int64, why string) {
 		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
 	case r.owner.looks:
 		p.acknowledge(r.first, r.last, Return, &Options{})
-	case r.shuttingDown && (r.interruptions < killsInShutdown || !p.isolates(&r.owner.worker)):
+	case r.shuttingDown && (r.interruptions < maxShutdownKills || !p.isolates(&r.owner.worker)):
 		p.acknowledge(r.first, r.last, HandBack, &Options{Reason: why})
 	default:
 		*counter += r.size()

@@ -62,7 +62,7 @@ func (m *model) lose(offset int64) {
 		m.release(offset, 0)
 		return
 	}
-	if r.shuttingDown && (r.interruptions < killsInShutdown || !m.isolates(r.member)) {
+	if r.shuttingDown && (r.interruptions < maxShutdownKills || !m.isolates(r.member)) {
 		m.interrupt(offset, None)
 		return
 	}

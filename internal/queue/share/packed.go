@@ -39,13 +39,13 @@ const (
 	packedBlocked
 )
 
-// packedRunning is added to the cause.
+// packedRunning is a flag in the cause byte. It means that the running time and the stop follow.
 const packedRunning = 1 << 7
 
-// packedAttempts is added to the stop.
+// packedAttempts is a flag in the stop byte. It means that the fields of packAttempts follow.
 const packedAttempts = 1 << 7
 
-// These are added to the losses.
+// These flags share a byte with the loss count.
 const (
 	packedAlone        = 1 << 5
 	packedIsolates     = 1 << 6
@@ -139,7 +139,8 @@ func Unpack(dst []Batch, packed []byte) ([]Batch, error) {
 	return UnpackAtMost(dst, packed, math.MaxInt)
 }
 
-// UnpackAtMost is Unpack for a client's input, of which one byte can be a batch. It fails if the result would be longer than most.
+// UnpackAtMost is Unpack for untrusted input, in which each byte can expand to a whole Batch. It fails if the
+// number of batches would exceed most.
 func UnpackAtMost(dst []Batch, packed []byte, most int) ([]Batch, error) {
 	r := unpacker{binread.Reader{Rest: packed}}
 	var next, millis int64

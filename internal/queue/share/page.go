@@ -31,9 +31,9 @@ type tally struct {
 	// These count records. Records in gaps between batches are available and were never delivered.
 	finished, archiving int64
 	held                int64 // delayed
-	snoozed             int64 // those of them that a member has snoozed
-	retrying            int64 // those of them that wait for a retry
-	byHeader            int64 // those of them that their own header delays
+	snoozed             int64 // delayed by a snooze
+	retrying            int64 // delayed until a retry
+	byHeader            int64 // delayed by their own header
 	blocked             int64 // not delayed, but behind other records
 	tried               int64 // not delayed, and delivered before
 

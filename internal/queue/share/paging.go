@@ -160,7 +160,7 @@ func (l *linker) flush() {
 func (p *Partition) pageOutIfMany() {
 	live := sorted.Map(&p.runs.tree).Len() - p.paged
 	gain := sizes.liveRuns
-	if p.waitingKeys != nil { // it has many small pages, and paging out visits them all
+	if p.waitingKeys != nil { // replacement uses many small pages, and paging out visits them all
 		gain += p.paged
 	}
 	if p.pageOutAt = min(p.pageOutAt, live+gain); live < p.pageOutAt {

@@ -20,7 +20,7 @@ type RemovalRules struct {
 	ReplaceFor   time.Duration `json:",omitempty"`
 }
 
-// RemovalRules leaves out the values that have no effect.
+// RemovalRules extracts the removal rules from c. Values that have no effect are left zero.
 func (c *Config) RemovalRules() RemovalRules {
 	r := RemovalRules{Dedup: c.Dedup, DeadLetters: c.DeadLetters, Later: c.Later, StrictDelays: c.StrictDelays, Committed: c.Committed}
 	r.ReplaceFor = c.ReplaceFor
@@ -46,7 +46,7 @@ func (r RemovalRules) Config() Config {
 	}
 }
 
-// The rules that remove jobs, as people are told them.
+// The causes of removal, as they are shown to users.
 const (
 	ByExpiry      = "expiry"
 	ByLength      = "length limit"
@@ -57,8 +57,9 @@ const (
 	ByUnreadable  = "unreadable header"
 )
 
-// Most returns how many of some unfinished jobs these rules can remove that others keep, and why. It takes the place of a
-// Trial if the jobs cannot be read. It does not expect unreadable headers, whose jobs become dead letters and are not lost.
+// Most returns an upper bound for how many of the given unfinished jobs r removes that the rules before would
+// keep, and the causes. It replaces a Trial if the jobs cannot be read. It ignores unreadable headers, because
+// those jobs become dead letters and are not lost.
 func (r RemovalRules) Most(before RemovalRules, jobs int64) (most int64, causes []string) {
 	add := func(applies bool, n int64, cause string) {
 		if applies && n > 0 {
@@ -69,7 +70,7 @@ func (r RemovalRules) Most(before RemovalRules, jobs int64) (most int64, causes 
 	add(r.expiresMore(before), jobs, ByExpiry)
 	add(r.Dedup.FindsMore(before.Dedup), jobs, ByDuplicates)
 	add(r.ReplaceFor > before.ReplaceFor, jobs, ByReplacement)
-	add(lower(r.LimitAtTake, before.LimitAtTake) || r.LimitAtTake > 0 && before.DeadLetters && !r.DeadLetters, jobs, ByDeliveries)
+	add(isStricter(r.LimitAtTake, before.LimitAtTake) || r.LimitAtTake > 0 && before.DeadLetters && !r.DeadLetters, jobs, ByDeliveries)
 	if now, was := r.Length, before.Length; now.CountsBytes() && (!was.On || now.Bytes < was.Bytes) {
 		add(true, jobs, ByLength)
 	} else {
@@ -81,8 +82,8 @@ func (r RemovalRules) Most(before RemovalRules, jobs int64) (most int64, causes 
 func (r RemovalRules) expiresMore(before RemovalRules) bool {
 	now, was := r.Expiry, before.Expiry
 	startsEarlier := now.FromPublished && !was.FromPublished || before.Later && !r.Later
-	return now.On() && (lower(now.TTL, was.TTL) || now.Headers && !was.Headers || now.Drop && !was.Drop || startsEarlier)
+	return now.On() && (isStricter(now.TTL, was.TTL) || now.Headers && !was.Headers || now.Drop && !was.Drop || startsEarlier)
 }
 
-// lower compares limits for which 0 is none.
-func lower[N ~int | ~int64](now, was N) bool { return now > 0 && (was == 0 || now < was) }
+// isStricter reports whether the limit now is stricter than was. A limit of 0 means unlimited.
+func isStricter[N ~int | ~int64](now, was N) bool { return now > 0 && (was == 0 || now < was) }

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// With Config.ReplaceFor, a new record finishes the record with its key that has not started yet. Once a key has waited
-// for that long, its waiting record is kept, and newer records replace only each other until the kept one starts. So at
-// most two new records of a key wait.
+// With Config.ReplaceFor, a new record replaces the earlier record with the same key, if that record has not
+// started. Once a key has waited for ReplaceFor, its waiting record is kept, and newer records replace only each
+// other until the kept record starts. So at most two unstarted records of a key are waiting.
 //
 // Only the result is stored: a replaced record is finished. A new leader reads the unfinished records again, and delivers
 // nothing until it has done so (ReadBeforeDelivering). It then repeats every replacement that a crash has lost, because
@@ -24,7 +24,8 @@ type Update struct {
 	Due int64
 }
 
-// overtakes reports whether a record that is due at a time could not run before u. Keeping it would only hold u up.
+// overtakes reports whether an earlier record with the given due time could not run before u anyway. Keeping that
+// record would only delay u.
 func (u *Update) overtakes(due int64) bool { return due > u.Published && due >= u.Due }
 
 // waitingKey describes the records of a key that had not started when they were seen.
@@ -34,11 +35,11 @@ type waitingKey struct {
 	newest int64
 	// kept is the offset of the last record that was exempted from replacement, or noRecord.
 	kept int64
-	// newestDue and keptDue are the values of Update.Due of these two.
+	// newestDue and keptDue are the Update.Due of newest and kept.
 	newestDue, keptDue int64
 	// since is the earliest timestamp of newest and the records that it has replaced.
 	since int64
-	// seen is when the first of these was seen. It ends the wait if a producer's timestamps do not advance.
+	// seen is when the first of those records was seen. It limits the wait even if a producer's timestamps do not advance.
 	seen instant
 }
 
@@ -57,7 +58,7 @@ func (p *Partition) configureReplacement(before *Config) {
 	}
 }
 
-// restartReplacement has all unfinished records read again, so that they replace each other in order.
+// restartReplacement marks all unfinished records to be read again, so that they replace each other in order.
 func (p *Partition) restartReplacement() {
 	p.waitingKeys = map[int64]waitingKey{}
 	p.unseen.add(p.start, p.end-1)
@@ -68,8 +69,8 @@ func (p *Partition) restartReplacement() {
 // committed records when replacement begins on this leader.
 func (p *Partition) ReadBeforeDelivering(end int64) { p.readFirst = max(p.readFirst, end) }
 
-// isNew reports whether a record waits for its first attempt. A snooze takes its delivery back, so only the history
-// shows that such a record has run.
+// isNew reports whether a record is waiting for its first attempt. A snooze undoes its increment of the delivery
+// count, so only the history shows that a snoozed record has run.
 func (p *Partition) isNew(offset int64) bool {
 	if offset < p.start {
 		return false
@@ -78,13 +79,13 @@ func (p *Partition) isNew(offset int64) bool {
 	return r.status == Available && r.deliveries == 0 && r.history == "" && !r.cause.redriven()
 }
 
-// seeUpdates lets the records in s replace others. They are not in their lines yet.
+// seeUpdates lets the records in s replace earlier records. It runs before they are added to their keys' lines (order.go).
 func (p *Partition) seeUpdates(all []Update, s span) {
 	if p.waitingKeys == nil {
 		return
 	}
 	if p.readFirst > 0 {
-		p.seenBelow() // it notes the end of the backlog, also if no worker asks
+		p.seenBelow() // this clears readFirst at the end of the backlog, even if no worker fetches
 	}
 	for _, u := range all {
 		if s.first <= u.Offset && u.Offset <= s.last && p.isNew(u.Offset) {
@@ -105,9 +106,9 @@ func (p *Partition) seeUpdate(u Update) {
 	case !known || w.check != u.Check || !p.isNew(w.newest):
 		w = fresh
 	case u.Offset == w.newest || u.Offset == w.kept:
-		// A change of the settings has caused it to be read again.
+		// The record is being read again after a change of settings.
 	case u.Offset < w.newest:
-		// The surroundings of locked records are read first, so a newer record may be known already.
+		// The batches around locked records are read first, so a newer record may be known already.
 		newer := Update{Published: w.since, Due: w.newestDue}
 		if p.hasWaited(&fresh, w.since) && !p.isNew(w.kept) && !newer.overtakes(u.Due) {
 			w.kept = u.Offset

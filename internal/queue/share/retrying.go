@@ -36,10 +36,11 @@ func (r *run) mayHaveFailed() bool {
 	return r.deliveries > 0 || r.cause.IsSnoozed()
 }
 
-// latestError returns a run's last error as its worker has worded it. detail is the same error from the history, if that
-// adds something, such as its type or the body of a push response. It is queuewire.Ellipsis if the history was abridged.
+// latestError returns a run's last error as its worker reported it. detail is the history's version of that error
+// if it has more information, such as the error's type or the body of a push response. detail is
+// queuewire.Ellipsis if the history was abridged.
 func (r *run) latestError() (text, detail string) {
-	h, _ := r.history.Unpack() // this package has packed it
+	h, _ := r.history.Unpack() // it cannot fail, because this package packed the history
 	if len(h.Attempts) == 0 || h.Attempts[len(h.Attempts)-1].Redriven {
 		return r.reason, ""
 	}

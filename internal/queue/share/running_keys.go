@@ -2,11 +2,11 @@ package share
 
 // runningKeys lets the caller count the locked records of each key, in a group with Config.KeyLimits.
 type runningKeys struct {
-	keys    map[int64]uint64 // by offset, for the locked records that were reported
-	changed []span           // records that were locked or unlocked since
+	keys    map[int64]uint64 // the keys of the locked records that CountRunning has reported, by offset
+	changed []span           // records that were locked or unlocked since the last CountRunning
 }
 
-// configureRunningKeys starts or stops to track the keys of locked records.
+// configureRunningKeys starts or stops tracking the keys of locked records.
 func (p *Partition) configureRunningKeys() {
 	if !p.cfg.KeyLimits {
 		p.runningKeys = nil
@@ -15,7 +15,7 @@ func (p *Partition) configureRunningKeys() {
 	}
 }
 
-// noteLock is called after a change of a run, with its status before.
+// noteLock records that a run was locked or unlocked. before is its previous status.
 func (p *Partition) noteLock(r *run, before Status) {
 	if k := p.runningKeys; k != nil && (before == Acquired) != (r.status == Acquired) {
 		k.changed = append(k.changed, span{r.first, r.last})

@@ -8,19 +8,19 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
 
-// With Limits.SameKey, a member gets the first record of a key together with those behind it. All of
-// them are then ahead in their line (see order). A group that is read like this follows two more rules
-// of SQS's FIFO queues:
+// With Limits.SameKey, a member gets the first record of a key together with the key's following records. All of
+// them are then marked as ahead in the key's line (see order). A group that is read in this way follows two more
+// rules of SQS FIFO queues:
 //
 //   - A locked record hides only the records behind it. If the first of a batch fails, it is delivered
 //     again although the others are still locked: clients skip those, and let their locks run out.
 //   - If the group is fair, keys have their turns in the order in which they became ready.
 
-// inBatches reports whether the group follows these rules.
+// inBatches reports whether the group is read with Limits.SameKey, so that the rules above apply.
 func (p *Partition) inBatches() bool { return p.order != nil && p.order.batches }
 
-// BeginBatches is called for each fetch with Limits.SameKey, before Next. Until the first one, a new leader
-// may have blocked a retry behind the rest of its batch.
+// BeginBatches enables the rules above. Call it before Next for each fetch with Limits.SameKey. The first call
+// unblocks any retry that a new leader has blocked behind the rest of its batch.
 func (p *Partition) BeginBatches() {
 	o := p.order
 	if o == nil || o.batches {
@@ -52,8 +52,8 @@ func (p *Partition) unblocked(key int64) (offset int64, ok bool) {
 	return retry, true
 }
 
-// fence returns the earliest place that the key's records in ahead would have otherwise. Without such
-// records it is behind the whole line.
+// fence returns the earliest position that any of the key's records in o.ahead would have if it had not been moved
+// ahead. If there are no such records, it returns a position after the whole line.
 func (o *order) fence(key int64) place {
 	fence := place{key, math.MaxInt64, math.MaxInt64}
 	at, ok := o.lines.From(spill.Pair{A: key, B: math.MinInt64})
@@ -81,7 +81,8 @@ func (a *acquisition) takeKey(r *run, offset int64) int64 {
 	key, fence := at.B, o.fence(at.B)
 	for a.more() {
 		next, ok := o.next(key, offset)
-		// After a copy, the next record may have a lower offset. The member would get that one first.
+		// After a redriven copy, the key's next record may have a lower offset, and the member would process the two in
+		// the wrong order.
 		if !ok || next < offset || next >= a.seen || fence.before(o.place(key, next)) {
 			break
 		}

@@ -29,8 +29,7 @@ type Keyed struct {
 // ReadsRecords reports whether the group needs the keys or headers of records.
 func (c *Config) ReadsRecords() bool { return c.Later || c.readsAll() }
 
-// readsAll reports whether they matter until a record is finished, and not only until its first
-// delivery.
+// readsAll reports whether keys or headers are needed until a record is finished, and not only until its first delivery.
 func (c *Config) readsAll() bool { return c.Ordered || c.takesTurns() || c.removes() }
 
 // ReadsKeys reports whether the caller must fill Read.Keys.
@@ -52,13 +51,13 @@ func (p *Partition) Unseen(first, last int64) (offset int64, ok bool) {
 	return max(first, p.end), last >= p.end
 }
 
-// mostPending is how many changes may wait for the next write. At this limit, reading stops until
+// maxPending is how many changes may wait for the next write. At this limit, reading stops until
 // the write begins. That bounds the size of a write, and the number of runs that cannot be paged
 // out.
-const mostPending = 10_000
+const maxPending = 10_000
 
 // Full reports whether so many changes wait that reading must pause until the next write begins.
-func (p *Partition) Full() bool { return p.pending >= mostPending }
+func (p *Partition) Full() bool { return p.pending >= maxPending }
 
 // NextUnseen returns the next range of unseen records, which the caller should read for See. last
 // is math.MaxInt64 if the range goes on to the end of the log. ok is false if reading has to wait
@@ -147,8 +146,9 @@ func (p *Partition) mustSee(r *run) bool {
 	return p.cfg.readsAll() && (r.status == Available || r.status == Acquired) || p.cfg.Later && r.fresh()
 }
 
-// fresh reports whether a run is available, has never been delivered, and has got no time yet. An operator
-// has decided on the time of one that is redriven or rescheduled.
+// fresh reports whether a delay header can still apply to a run: the run is available, has never been delivered,
+// and is not delayed yet. Redriven and rescheduled records are excluded, because an operator has chosen when they
+// run.
 func (r *run) fresh() bool {
 	return r.available() && r.deliveries == 0 && !r.held() && !r.cause.isRescheduled() && !r.cause.redriven()
 }
@@ -230,9 +230,9 @@ func (p *Partition) seeTimes(b *Read, s span) {
 	}
 }
 
-// refuse makes dead letters of records whose delay or key cannot be read. There are exceptions,
-// in which the records are delivered: the group has no dead-letter topic, so they would be lost, or
-// they have come back, by a redrive or round a cycle of dead letters.
+// refuse dead-letters records whose delay or key cannot be read. The records are delivered instead if the group
+// has no dead-letter topic, because they would be lost. They are also delivered if they have come back through a
+// redrive or a cycle of dead-letter queues.
 func (p *Partition) refuse(s span, reason string) {
 	for offset := s.first; offset <= s.last && p.cfg.DeadLetters; {
 		r := p.at(offset)

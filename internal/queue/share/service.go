@@ -8,15 +8,16 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// The time from a delivery to its acknowledgement includes the wait in the worker's prefetch. A job's service
-// time does not: it begins at the worker's previous answer, or when the worker got jobs after it had none.
+// The time from a delivery to its acknowledgement includes the wait in the worker's prefetch buffer. A job's
+// service time excludes that wait. It begins at the worker's previous acknowledgement, or at the delivery if the
+// worker was idle.
 
 // Served sums the service times of finished deliveries.
 type Served struct {
 	Jobs    int64   `json:",omitzero"`
 	Seconds float64 `json:",omitzero"`
-	// FirstJobs were delivered to a worker without jobs, and were held for FirstSeconds. They had nothing to
-	// wait for, so they show how long a job runs.
+	// FirstJobs counts the jobs that were delivered to an idle worker, and FirstSeconds is how long they were held in
+	// total. They did not wait behind other jobs, so they show how long a job runs.
 	FirstJobs    int64   `json:",omitzero"`
 	FirstSeconds float64 `json:",omitzero"`
 }
@@ -39,7 +40,7 @@ func (s Served) Since(before Served) Served {
 
 // Serving describes the jobs that workers hold.
 type Serving struct {
-	Jobs    int64   `json:",omitzero"` // whose service time is running
+	Jobs    int64   `json:",omitzero"` // the jobs whose service time is being measured
 	Seconds float64 `json:",omitzero"` // their service time so far
 	Ahead   int64   `json:",omitzero"` // the other jobs: they wait in a prefetch, or run in parallel
 }
@@ -51,7 +52,7 @@ func (s *Serving) Add(d Serving) {
 	s.Ahead += d.Ahead
 }
 
-// OwnerKind says what stands behind the name of a member.
+// OwnerKind distinguishes real group members from the two kinds of lease.
 type OwnerKind uint8
 
 // The kinds.
@@ -64,7 +65,7 @@ const (
 	Gateway
 )
 
-// GatewayLeaseBits is how many bits the number of a gateway's lease has. Those of takes are larger.
+// GatewayLeaseBits is the width of a gateway's lease number. The lease numbers of takes are larger.
 const GatewayLeaseBits = 40
 
 // PushLease is the bit of a lease's number which says that the broker's own pusher has the lease.
@@ -99,10 +100,10 @@ func KindOf(member string) OwnerKind {
 // service is what an owner needs to measure service times.
 type service struct {
 	kind OwnerKind
-	// prefetches says that its jobs may wait for each other. Otherwise each is in service from its delivery on.
+	// prefetches is set if the owner's jobs may wait for each other. Otherwise each job's service time begins at its delivery.
 	prefetches bool
-	began      instant // of the running service time
-	first      int64   // the record that it got when it had none
+	began      instant // when the current service time began
+	first      int64   // the first offset that the owner acquired after being idle
 }
 
 func newService(member string) service {
@@ -137,8 +138,8 @@ func (p *Partition) countService(r *run, first, last int64) {
 	}
 }
 
-// Serving returns the jobs of members and takes, as of the last Tick. Jobs that an earlier leader has
-// delivered count from the start of this one.
+// Serving describes the jobs that members and takes hold, as of the last Tick. Jobs that an earlier leader
+// delivered are measured from when this leader loaded the partition.
 func (p *Partition) Serving() (all Serving) {
 	for _, o := range p.owners {
 		switch {

@@ -5,8 +5,8 @@ import "time"
 // Snoozed returns how many of the records that are held back were snoozed.
 func (p *Partition) Snoozed() int64 { return p.snoozed }
 
-// EndWaits makes the records ready that are snoozed or wait for a retry. The delays that producers and operators
-// have chosen stay. For records that are paged out this is not stored, because they may be millions.
+// EndWaits makes snoozed and retrying records ready. It keeps the delays that producers and operators have set.
+// The change is not stored for paged-out records, because there may be millions of them.
 func (p *Partition) EndWaits(now time.Time) {
 	p.Tick(now)
 	waits := func(deliveries int16, c Cause) bool {

@@ -9,21 +9,21 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// A delivery is stopped when an operator cancels its record, or when it has run for longer than
-// Config.MaxRunning. The member may still be at work, so the record stays acquired, with its key and its place
-// in the limits. But its lock is not extended any more. When the member answers or the lock ends,
-// the stop decides what becomes of the record.
+// A delivery is stopped when an operator cancels its record, or when it exceeds Config.MaxRunning. The worker may
+// still be running the job, so the record stays acquired, keeps blocking its key, and still counts against the
+// limits. But its lock can no longer be extended. When the worker responds or the lock expires, the Stop value
+// decides what happens to the record.
 
 // Stop says why a delivery is stopped. The numbers are stored.
 type Stop int8
 
 // The stops.
 const (
-	Overran   Stop = 1 // it has run for too long, so it has failed
-	Cancelled Stop = 2 // its record is finished
+	Overran   Stop = 1 // the delivery exceeded Config.MaxRunning, and counts as failed
+	Cancelled Stop = 2 // an operator cancelled the record, so it is not retried
 )
 
-// Refuses reports whether a member must be told that its verdict has not had its effect.
+// Refuses reports whether the stop overrides the verdict v, so that the member must get an error.
 func (s Stop) Refuses(v Verdict) bool {
 	return s != 0 && (v.Extends() || v == AckIn) || s == Overran && (v == Ack || v.snoozes())
 }
@@ -35,11 +35,11 @@ func (s Stop) text() string {
 	return queuewire.RanTooLong
 }
 
-// notBegun is Batch.Ran of records whose member has not reported their start.
+// notBegun is the value of Batch.Ran until the member reports that it has started the records.
 const notBegun = -time.Millisecond
 
-// Cancel stops the delivery of a record that a member has, and finishes the record when that delivery ends. It
-// changes no other record, and none that a transaction holds. Written returns the token as for Acknowledge.
+// Cancel stops the delivery of a locked record, and finishes the record when that delivery ends. It does nothing
+// if the record is not locked, or is held by a transaction. Written returns the token as for Acknowledge.
 func (p *Partition) Cancel(now time.Time, offset int64, token any) (done bool) {
 	p.Tick(now)
 	if r := p.runs.at(offset); r != nil && r.status == Acquired && r.owner.in.ID == "" {
@@ -63,22 +63,24 @@ func (p *Partition) stop(first, last int64, s Stop) {
 	})
 }
 
-// overrunsAt returns when the delivery of an acquired run has run for too long. ok is false if its time is not running.
+// overrunsAt returns when the delivery of an acquired run will exceed Config.MaxRunning. ok is false if the limit
+// does not currently apply to the run.
 func (p *Partition) overrunsAt(r *run) (at instant, ok bool) {
 	return r.began + instant(p.cfg.MaxRunning), p.cfg.MaxRunning > 0 && r.lock != 0 && !r.waits && r.stop == 0
 }
 
 func (p *Partition) overruns(r *run) bool {
 	at, ok := p.overrunsAt(r)
-	return ok && at <= min(p.now, r.lock) // a lock that ended earlier has only run out
+	return ok && at <= min(p.now, r.lock) // if the lock expired first, that is an expiry and not an overrun
 }
 
-// exceedsMaxRunning is overruns for a cancelled delivery, which keeps its stop and needs no timer.
+// exceedsMaxRunning reports whether a cancelled delivery has exceeded Config.MaxRunning. Such a delivery stays
+// Cancelled, so it needs no timer.
 func (p *Partition) exceedsMaxRunning(r *run) bool {
 	return p.cfg.MaxRunning > 0 && !r.waits && r.began+instant(p.cfg.MaxRunning) <= p.now
 }
 
-// setMaxRunning changes the limit, on which the timers of all locks depend.
+// setMaxRunning changes Config.MaxRunning, and reindexes the locked runs because their timers depend on it.
 func (p *Partition) setMaxRunning(d time.Duration) {
 	if d == p.cfg.MaxRunning {
 		return
@@ -102,14 +104,13 @@ func (p *Partition) ran(r *run) time.Duration {
 	switch {
 	case r.waits && (p.cfg.MaxRunning > 0 || r.losses >= lossesToIsolate):
 		return notBegun
-	case p.cfg.MaxRunning == 0: // nothing needs it, so the state stays small
+	case p.cfg.MaxRunning == 0: // the value is not needed, and omitting it keeps the state small
 		return 0
 	}
 	return max(time.Duration(p.now-r.began).Truncate(time.Millisecond), time.Millisecond)
 }
 
-// noteStarts applies the starts that acknowledgements report, after these have passed the check. A member cannot move
-// a start to a later time.
+// noteStarts records the start times that validated acknowledgements report. A member cannot move a start to a later time.
 func (p *Partition) noteStarts(acks []Acknowledgement) {
 	noted := false
 	for i := range acks {
@@ -133,8 +134,9 @@ func (p *Partition) noteStarts(acks []Acknowledgement) {
 	}
 }
 
-// noteSurvivors marks the records that have run for too long, and whose member is still alive. If a lock is longer than
-// Config.MaxRunning, a member that has crashed at once seems to run for too long as well.
+// noteSurvivors marks the records whose member has responded after they exceeded Config.MaxRunning. That
+// distinguishes a slow job from a crashed worker, whose job also appears to overrun if its lock is longer than
+// MaxRunning.
 func (p *Partition) noteSurvivors(acks []Acknowledgement) {
 	for i := 0; i < len(acks) && p.stopped > 0; i++ {
 		if a := &acks[i]; a.Last >= p.start {
@@ -158,7 +160,7 @@ func (p *Partition) checkStops(acks []Acknowledgement) *Error {
 	return nil
 }
 
-// answer is acknowledge for records of which some may be stopped.
+// answer applies a verdict like acknowledge, but also handles stopped deliveries.
 func (p *Partition) answer(first, last int64, v Verdict, o *Options) {
 	for p.stopped > 0 && first <= last {
 		r := p.runs.at(first)
@@ -176,8 +178,8 @@ func (p *Partition) answer(first, last int64, v Verdict, o *Options) {
 	p.acknowledge(first, last, v, o)
 }
 
-// renewOnce gives the worker of a record that has run for too long one lock duration to answer, as other workers
-// have. The lock of a gateway is much shorter.
+// renewOnce extends a gateway's lock on an overrun record one last time, by Config.LockDuration. A gateway's locks
+// are much shorter, so its workers would otherwise have less time to respond than other workers.
 func (p *Partition) renewOnce(r *run, s span) {
 	if r.lastLock {
 		return
@@ -196,7 +198,7 @@ func (p *Partition) endStopped(r *run, s span, v Verdict, o *Options) {
 	case r.stop == Cancelled:
 		p.counters.Cancelled += records
 		p.endAttempt(s.first, s.last, cancelled, o)
-	case v == Return: // the time was spent in a prefetch
+	case v == Return: // the job only waited in a prefetch buffer
 		p.acknowledge(s.first, s.last, v, o)
 	case v == Excuse:
 		p.counters.Overran += records

@@ -2,9 +2,11 @@ package share
 
 import "time"
 
-// To find out what other rules would remove, the caller runs them on a copy of the partition. So no rule is written twice.
+// A trial finds out what different settings would remove, by applying them to a copy of the partition. That avoids
+// a second implementation of each rule.
 
-// trialLock is longer than any trial looks ahead. A locked record belongs to its worker.
+// trialLock is the lock duration in a trial. It is longer than any trial looks ahead, so locked records stay with
+// their workers.
 const trialLock = 24 * time.Hour
 
 // Copy returns the state for a Trial, in which dead letters count as finished. ok is false if it has more than most batches.
@@ -45,7 +47,7 @@ type Trial struct {
 	usedUp int64
 }
 
-// NewTrial returns one with the result of Copy.
+// NewTrial creates a Trial from the result of Copy.
 func NewTrial(now time.Time, step time.Duration, rules RemovalRules, s State) *Trial {
 	var stored Stored
 	stored.Apply(s)
@@ -65,10 +67,10 @@ func (t *Trial) Settle(now time.Time) (changed bool) {
 type Outcome struct {
 	Removed int64
 	Lost    int64            // the part of Removed without a dead letter
-	Causes  map[string]int64 // of Removed
+	Causes  map[string]int64 // Removed, by cause
 }
 
-// Outcome lets the rules act at a time. The caller has passed all records to See.
+// Outcome applies the rules as of now, and returns what they have removed. The caller must have passed all records to See.
 func (t *Trial) Outcome(now time.Time) (o Outcome) {
 	t.Tick(now)
 	for more := true; more; more = t.Settle(now) {
@@ -85,7 +87,7 @@ func (t *Trial) Outcome(now time.Time) (o Outcome) {
 	return o
 }
 
-// giveUpUsedUp does what the next takes would do.
+// giveUpUsedUp gives up the records that have no attempts left, as the next takes would.
 func (t *Trial) giveUpUsedUp() {
 	for offset := t.start; offset < t.end && t.cfg.DeliveryLimit > 0; t.pageOutIfMany() {
 		r := t.at(offset)
@@ -110,7 +112,7 @@ func (t *Trial) ReleaseAll() {
 	}
 }
 
-// LastDeliveries counts the jobs that get no further delivery if this one fails, and have run for at least so long.
+// LastDeliveries counts the jobs that are on their last attempt, and have run for at least the duration running.
 func (p *Partition) LastDeliveries(now time.Time, running time.Duration) (jobs int64) {
 	for _, owner := range p.owners {
 		for r := range owner.runs {

@@ -13,14 +13,15 @@ import (
 // highest priority comes first. Within it, the lanes take turns if the group is fair. Otherwise the
 // lowest offset comes first.
 //
-// The runs say which records are ready. turns only knows where to look: it is told when records
-// become ready, and finds out by itself that they no longer are. It is not stored.
+// The runs are the source of truth for which records are ready, and turns is only an index of where to look. It is
+// notified when records become ready, and drops entries lazily when it finds that they no longer are. It is not
+// stored.
 type turns struct {
 	lanes laneMap
 	// offers has records that became ready, and are not listed in starts yet. They stay here until all
 	// earlier records are seen.
 	offers   spans
-	listedTo int64 // no record from here on is listed
+	listedTo int64 // starts covers no record at or above this offset
 	// starts has a pair (lane, offset) for each range of one lane that may have ready records. The
 	// range ends before the first ready record of another lane.
 	starts *spill.Set
@@ -34,7 +35,7 @@ type turns struct {
 	found []spill.Pair // reused by listOffers
 }
 
-// takesTurns reports whether records are delivered in another order than that of their offsets.
+// takesTurns reports whether records may be delivered out of offset order, so that the group needs turns.
 func (c *Config) takesTurns() bool { return c.Priorities || c.Fair || c.KeyLimits }
 
 // configureTurns starts with a new index if the lanes or their order have changed. It fills as the
@@ -110,25 +111,25 @@ func (t *turns) firstStart(l lane) (offset int64, ok bool) {
 	return at.B, ok && at.A == int64(l)
 }
 
-// offer says that the records from first to last have become ready.
+// offer notifies turns that the records from first to last have become ready.
 func (p *Partition) offer(first, last int64) {
 	if p.turns != nil {
 		p.turns.offers.add(first, last)
 	}
 }
 
-// mostOffers is how many ranges may gather before they are listed, although nobody asks for records.
-const mostOffers = 4096
+// maxOffers is how many ranges may accumulate in turns.offers before they are indexed even without a fetch.
+const maxOffers = 4096
 
 // tidyTurns bounds the memory of the offers, and drops a large index at once if no record is ready,
 // as after a purge.
 func (p *Partition) tidyTurns() {
 	t := p.turns
-	if sorted.Map(&p.ready).Len() == 0 && t.starts.Len() > mostOffers && t.err() == nil {
+	if sorted.Map(&p.ready).Len() == 0 && t.starts.Len() > maxOffers && t.err() == nil {
 		p.endKeyLaps()
 		t.empty(p.pages)
 	}
-	if sorted.Map(&t.offers.lasts).Len() > mostOffers {
+	if sorted.Map(&t.offers.lasts).Len() > maxOffers {
 		p.listOffers(p.seenBelow())
 	}
 }
@@ -148,7 +149,7 @@ func (p *Partition) listOffers(seen int64) {
 				t.found = append(t.found, spill.Pair{A: int64(l), B: first})
 			}
 			first = min(last, r.last, s.last) + 1
-			if len(t.found) >= 4*mostOffers {
+			if len(t.found) >= 4*maxOffers {
 				p.listFound()
 			}
 		}
@@ -156,8 +157,7 @@ func (p *Partition) listOffers(seen int64) {
 	p.listFound()
 }
 
-// continues reports whether the record before offset is ready and in the lane l. Its range then
-// goes on.
+// continues reports whether the record before offset is ready and in the lane l, so that offset extends an existing range.
 func (p *Partition) continues(l lane, offset int64) bool {
 	if r := p.runs.at(offset - 1); r == nil || !r.ready() {
 		return false
@@ -226,8 +226,8 @@ func (p *Partition) firstOfLane(l lane) (s span, ok bool) {
 	t := p.turns
 	for start, ok := t.firstStart(l); ok; start, ok = t.firstStart(l) {
 		r, first := p.readyFrom(start)
-		its, last := t.lanes.at(first)
-		if r == nil || first >= t.listedTo || its != l {
+		recordLane, last := t.lanes.at(first)
+		if r == nil || first >= t.listedTo || recordLane != l {
 			t.starts.Remove(spill.Pair{A: int64(l), B: start})
 			continue
 		}
@@ -281,7 +281,7 @@ func (p *Partition) turnFrom(from head) (h head, s span, ok bool) {
 	}
 }
 
-// endTurn notes that the lane of h has had a turn of that many records, the last of them at offset.
+// endTurn schedules the next turn of h's lane, after a turn that delivered the given number of records and ended at offset.
 func (p *Partition) endTurn(h head, records, offset int64) {
 	t, l, round := p.turns, h.lane(), h.rank()>>offsetBits
 	if round >= lastRound {
@@ -297,7 +297,7 @@ func (p *Partition) endTurn(h head, records, offset int64) {
 	}
 	round = max(round, t.rounds[l.priority()]) // a key that was held does not make up for the rounds that it has missed
 	t.rounds[l.priority()] = round
-	if _, listed := t.firstStart(l); listed { // otherwise listFound enters it, and it would have two turns
+	if _, listed := t.firstStart(l); listed { // an unlisted lane is added by listFound, so adding it here would give it two turns
 		t.heads.Add(spill.Pair(headOf(l, fairRank(round+records, offset))))
 	} else {
 		p.endKeyLap(l)
@@ -316,13 +316,13 @@ func (p *Partition) NextPriority() (priority uint8, ok bool) {
 	return 0, false
 }
 
-// fairShares is into how many turns a fair group divides a fetch at most. More would be finer, but each turn
-// may need a record batch of its own, which a Kafka fetch has to send whole.
-const fairShares = 8
+// maxTurnsPerFetch is the maximum number of turns into which a fair group divides a fetch. More turns would be
+// fairer, but each may need a different record batch, which a Kafka fetch has to send whole.
+const maxTurnsPerFetch = 8
 
-// inTurns acquires records in the order of turns, until the next one cannot be read or has
-// another priority. A member works on the records of a fetch in the order of their offsets, so it
-// would get to urgent ones last.
+// inTurns acquires records in the order of turns, until the next record cannot be read or has a different
+// priority. A fetch does not mix priorities, because a member processes its records in offset order, and could
+// reach the urgent ones last.
 func (a *acquisition) inTurns() {
 	p, priority := a.p, uint8(0)
 	a.limits.Exact = true
@@ -340,7 +340,7 @@ func (a *acquisition) inTurns() {
 			continue
 		}
 		before, last := a.taken, s.first
-		most := before + int64(max(1, a.limits.MaxRecords/min(p.turns.heads.Len(), fairShares)))
+		most := before + int64(max(1, a.limits.MaxRecords/min(p.turns.heads.Len(), maxTurnsPerFetch)))
 		for ok && a.takeRead(s, most-a.taken) > 0 && a.taken < most && a.more() {
 			last = s.first
 			s, ok = p.firstOfLane(h.lane())

@@ -92,8 +92,8 @@ func (m *model) inTurn(deliveries []Delivery, sameKey bool) {
 				m.t.Fatalf("offset %d is delivered, though its key is held or its fetch has another priority", offset)
 			}
 			for _, other := range waiting {
-				its := m.lane(other)
-				if its.priority() > l.priority() || other < offset && (its == l || its.priority() == l.priority() && !m.cfg.Fair) {
+				recordLane := m.lane(other)
+				if recordLane.priority() > l.priority() || other < offset && (recordLane == l || recordLane.priority() == l.priority() && !m.cfg.Fair) {
 					m.t.Fatalf("offset %d (%+v) is delivered before %d (%+v)", offset, m.records[offset], other, m.records[other])
 				}
 			}

@@ -92,7 +92,7 @@ func TestLongTurnsAreCharged(t *testing.T) {
 
 func TestIndexShrinksWithTheBacklog(t *testing.T) {
 	for _, purge := range []bool{false, true} {
-		l := newLeader(t, Config{Fair: true}, 3*mostOffers)
+		l := newLeader(t, Config{Fair: true}, 3*maxOffers)
 		l.keyed(func(offset int64) uint64 { return uint64(1 + offset%1000) })
 		l.seeAll()
 		if l.take("slow", 1); purge {

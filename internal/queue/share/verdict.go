@@ -32,8 +32,9 @@ const (
 	Interrupt Verdict = 10 // the job has probably run, so it waits as after a failure
 	HandBack  Verdict = 11 // it is ready at once, and keeps its position
 
-	// These count like a Release, as AMQP demands, and differ from it in the history. Release 0.5 does not know them.
-	WorkerLeft Verdict = 18 // in an orderly way
+	// These count as an attempt like Release, as AMQP requires, but appear differently in the history. Release 0.5
+	// does not know them.
+	WorkerLeft Verdict = 18 // the worker closed in an orderly way
 	WorkerLost Verdict = 19
 
 	// AckIn is an Ack that takes effect when Options.Transaction commits.
@@ -46,8 +47,8 @@ const (
 	// ExtendStarted also reports the start of the work on a gateway's job, or on a suspect of a crash (isolation.go).
 	// The running time of such a job counts from the first report.
 	ExtendStarted Verdict = 8
-	// ExtendAlone is the ExtendStarted of a worker that has no other job, and starts none until it has ended this one or
-	// has sent ExtendNotAlone. Release 0.5 does not know it.
+	// ExtendAlone is like ExtendStarted, and confirms that the worker runs no other job until this job ends or the
+	// worker sends ExtendNotAlone. Release 0.5 does not know it.
 	ExtendAlone Verdict = 17
 	// ExtendNotAlone withdraws ExtendAlone for the rest of the delivery. Release 0.6 does not know it.
 	ExtendNotAlone Verdict = 21
@@ -60,7 +61,7 @@ const (
 // Unknown stands for an acknowledgement type that does not exist. Acknowledge refuses it.
 const Unknown Verdict = -1
 
-// These ends of a delivery are the partition's own decisions, so no worker can send them.
+// The partition produces these verdicts itself. Workers cannot send them.
 const (
 	timedOut     Verdict = 25 + iota // it has exceeded Config.MaxRunning
 	cancelled                        // an operator has cancelled the record

@@ -11,8 +11,9 @@ import (
 	"github.com/fanfold/fanfold/internal/stackgrow"
 )
 
-// ackLagsAtMost is how long new jobs wait for the acknowledgement of earlier ones. Their leases run meanwhile.
-const ackLagsAtMost = 250 * time.Millisecond
+// maxAckLag is how long newly taken jobs wait for the acks of the same call. It is short because their leases are
+// already running.
+const maxAckLag = 250 * time.Millisecond
 
 // AckAndTake acknowledges jobs and takes the next ones. Both are stored at the same time, so they can share a
 // sync. acks has nil, [LeaseEnded] or [RanTooLong] for each receipt. Any other error of a receipt fails the call.
@@ -46,12 +47,12 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 	}()
 	if take.Visibility != StayVisible { // such jobs cannot be given back
 		<-sending
-		jobs, _ = s.Take(ctx, c, q, first) // the second take reports an error that lasts
+		jobs, _ = s.Take(ctx, c, q, first) // if the error persists, the second take reports it
 	}
 	taken := jobs
 	select {
 	case err = <-acked:
-	case <-time.After(ackLagsAtMost):
+	case <-time.After(maxAckLag):
 		s.GiveBack(ctx, q, jobs)
 		jobs, err = nil, <-acked
 	}
@@ -64,7 +65,7 @@ func (s *Service) AckAndTake(ctx context.Context, c Caller, q Queue, receipts []
 		s.GiveBack(ctx, q, jobs)
 		return nil, nil, err
 	}
-	if len(jobs) == 0 { // with order by key or a limit of concurrency, the next job is ready only now
+	if len(jobs) == 0 { // with order by key or a concurrency limit, the next job becomes ready only after the ack
 		jobs, err = s.Take(ctx, c, q, take)
 	}
 	return acks, jobs, err
@@ -89,7 +90,7 @@ func refusedBecauseOf(taken []Job, receipts []string, acks []error) bool {
 	return false
 }
 
-// ackAgain repeats the acks, and clears the errors of those that count now.
+// ackAgain repeats the acks, and clears the error of each ack that succeeds this time.
 func (s *Service) ackAgain(ctx context.Context, c Caller, q Queue, receipts []string, results []*queuewire.ResultReport, acks []error) error {
 	again, err := s.ackAll(ctx, c, q, receipts, results, lease.NextTake{})
 	for i := range again {

@@ -17,7 +17,8 @@ const MaxTakeIDBytes = 128
 // RecordsAttempts reports whether the cluster keeps histories, isolates crashing jobs and can abandon takes.
 func (s *Service) RecordsAttempts() bool { return inner(s).RecordsAttempts() }
 
-// IsLastAttempt reports whether a worker that does not isolate should run no other such job beside this one.
+// IsLastAttempt reports whether a job is on its last attempt. A worker without crash isolation should run only one
+// such job at a time.
 func (s *Service) IsLastAttempt(q Queue, j *Job) bool {
 	attempt := j.Attempt()
 	// The first check spares most jobs the lookup of the limit.
@@ -35,8 +36,8 @@ func TakeIDOf(c Caller, text string) (lease.TakeID, error) {
 	return lease.TakeID{User: c.Principal.Name, Text: text}, nil
 }
 
-// AbandonTake returns the jobs of a take whose response the caller has lost. Their deliveries do not count. It is
-// no error if the take got no jobs, or never arrived.
+// AbandonTake releases the jobs of a take whose response the caller never received. Their deliveries do not count
+// as attempts. It also succeeds if the take got no jobs or never arrived.
 func (s *Service) AbandonTake(ctx context.Context, c Caller, q Queue, id lease.TakeID) error {
 	if id.Text == "" {
 		return errorf(Invalid, "the id of the take is missing")
@@ -59,11 +60,11 @@ func (s *Service) AbandonTake(ctx context.Context, c Caller, q Queue, id lease.T
 var errNotAloneLevel = errorf(Conflict, "not_alone needs feature level %d; finish the upgrade of this cluster; until then, "+
 	"a crash of the worker still counts as an attempt of the job", queue.NotAloneLevel)
 
-// fitOutcome brings the texts of an outcome within their limits, and leaves out what the cluster cannot record yet.
+// fitOutcome truncates the texts of an outcome to their limits, and removes what the cluster's feature level cannot record.
 func (s *Service) fitOutcome(o Outcome) Outcome {
 	o.Reason = cmp.Or(o.Reason, o.Error.String())
 	if o.Error == (queuewire.JobError{}) && len(o.Reason) > queuewire.MaxReasonBytes {
-		o.Error.Message = o.Reason // the reason keeps only its start, and the history both ends
+		o.Error.Message = o.Reason // the reason keeps only the start of a long text, but the history keeps its start and end
 	}
 	o.Reason = queuewire.ClipReason(o.Reason)
 	o.Error = o.Error.Clipped()
@@ -77,7 +78,8 @@ func (s *Service) fitOutcome(o Outcome) Outcome {
 	return o
 }
 
-// workerName returns the name of a caller in histories: the one that it has given, or else its User-Agent and address.
+// workerName returns the name under which a caller appears in attempt histories: the name that it supplied, or
+// else its User-Agent and address.
 func workerName(who register.Caller) string {
 	name := cmp.Or(who.Name, who.Protocol)
 	switch {

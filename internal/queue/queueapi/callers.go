@@ -5,9 +5,10 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/principal"
 )
 
-// Itself is the caller for queues that a gateway keeps for its own work, such as the deliveries of SNS.
-// It has all rights and no quota. So a gateway uses it only with names that it has made itself, and with
-// routes whose rights were checked when they were defined. Work that goes on for a user also asks [Service.AdmitWork].
+// Itself returns the caller that a gateway uses for its internal queues, such as those for SNS deliveries. This
+// caller has all permissions and no quota, so use it only with names that the gateway has generated, and with
+// routes that were authorized when they were defined. Background work on behalf of a user must also call
+// [Service.AdmitWork].
 func Itself(listener string) Caller { return Caller{Principal: principal.Broker, Listener: listener} }
 
 // HasAccessKey reports whether a user has an access key with this id.
@@ -16,12 +17,13 @@ func (s *Service) HasAccessKey(id string) bool {
 	return found
 }
 
-// LoginAccessKey returns from with the principal of a key's user, if check accepts the key's secret.
+// LoginAccessKey authenticates an access key. If check accepts the key's secret, it returns from with the key's
+// user as its principal.
 func (s *Service) LoginAccessKey(from Caller, id string, check func(secret string) error) (c Caller, err error) {
 	from.Principal, err = s.gate.AccessKey(from, id, check)
 	from.AccessKey = id
 	return from, classify(err, Unauthenticated)
 }
 
-// Revoked returns an error if the user or the access key of a login was deleted since.
+// Revoked returns an error if the caller's user or access key has been deleted since it authenticated.
 func (s *Service) Revoked(c Caller) error { return classify(s.gate.Revoked(c), Denied) }

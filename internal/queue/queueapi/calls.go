@@ -21,7 +21,7 @@ func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *qu
 	var a queuewire.Answer
 	var err error
 	switch {
-	case call.Schedule != nil: // a client may send its call again after errStopping, which would do harm here
+	case call.Schedule != nil: // never report errStopping here: clients retry after it, and this call is not safe to repeat
 		a.Schedules, err = s.Schedules(ctx, c, *call.Schedule)
 		a.Failure = FailureOf(err)
 		return &a
@@ -48,7 +48,7 @@ func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *qu
 	case call.Purge != nil:
 		a.Purged, err = s.purge(ctx, c, *call.Purge)
 	}
-	if errors.Is(err, errGroupName) && call.Find == nil { // Kafka's requests take longer names
+	if errors.Is(err, errGroupName) && call.Find == nil { // the client falls back to Kafka requests, which allow longer names
 		return nil
 	}
 	if err != nil && s.open.Err() != nil {
@@ -65,10 +65,10 @@ func valueOf[T any](result *T, err error) (none T, _ error) {
 	return *result, nil
 }
 
-// codes is for errors that have only a kind. All others are REQUEST_TIMED_OUT.
+// codes maps a Kind to a Kafka error code, for errors without a Code. Other kinds become REQUEST_TIMED_OUT.
 var codes = map[Kind]*kerr.Error{Invalid: kerr.InvalidRequest, NotFound: kerr.ResourceNotFound, Conflict: kerr.PolicyViolation}
 
-// FailureOf returns an error as clients get it, or nil.
+// FailureOf converts an error to the form that is sent to clients. It returns nil for nil.
 func FailureOf(err error) *queuewire.Failure {
 	if err == nil {
 		return nil

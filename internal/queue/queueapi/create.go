@@ -21,36 +21,38 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// Declaration is a queue of a gateway to create or to change, with the gateway's definitions for it.
+// Declaration describes a queue that a gateway wants to create or change, together with the gateway's definitions for it.
 //
-// A queue that is new has only the configs that are named and the defaults, and it owns its topic if that is
-// new too. On the topic of a deleted queue it begins at the end.
+// A new queue gets only the listed configs and the defaults. It owns its topic if the topic is new too. If the
+// topic is left over from a deleted queue, the new queue starts at the end.
 type Declaration struct {
 	queuewire.Spec
-	// Name is kept with a new queue, if it is set. The topic's name may be too short to tell it.
+	// Name, if set, is stored with a new queue, because it cannot always be recovered from the topic's name.
 	Name Name
-	// Empty has a new queue begin at the end of a topic that has not been its own before.
+	// Empty makes a new queue start at the end of an existing topic that it has not used before.
 	Empty bool
-	// Of is the only queue that queuewire.OnlyChange may change, if it is set.
+	// Of, if set, restricts queuewire.OnlyChange to this queue, and excludes a later queue with the same name.
 	Of Entry
-	// TargetAllowed says that somebody else, who had the rights for it, has chosen the route of the dead letters.
+	// TargetAllowed skips the permission check for the dead-letter route, because another, authorized user chose that route.
 	TargetAllowed bool
 
-	// Definitions are applied in the same step, unless the mode leaves the queue as it is. They get the queue as a
-	// further owner. Needs are the rights for them. If a version is not as expected, the error is [Outdated].
+	// Definitions are applied atomically with the queue, unless the mode leaves the queue unchanged. The queue is
+	// added to their owners. Needs lists the permissions that they require. If a definition's version is not the
+	// expected one, the error is [Outdated].
 	Definitions []Change
 	Needs       []Need
 }
 
-// Create makes a queue with its dead letters, or changes what the spec names in one that exists. It is one
-// step: after any error, either all of it is done or nothing.
+// Create creates a queue and its dead-letter topic, or applies the spec's settings to an existing queue. It is
+// atomic: even after an error, either the whole change has been made or none of it.
 func (s *Service) Create(ctx context.Context, c Caller, spec queuewire.Spec) (*queuewire.Made, error) {
 	_, made, err := s.create(ctx, c, Declaration{Spec: spec}, false)
 	return made, err
 }
 
-// Declare is Create for a gateway. It also returns the queue. To leave a queue as it is needs no rights, so the
-// gateway asks for its own before. What would surprise a person is logged, because the protocols cannot say it.
+// Declare is Create for a gateway, and also returns the queue. It checks no permissions if the queue stays
+// unchanged, so the gateway must authorize the caller first. Warnings are logged, because the gateways' protocols
+// cannot return them.
 func (s *Service) Declare(ctx context.Context, c Caller, d Declaration) (Entry, *queuewire.Made, error) {
 	e, made, err := s.create(ctx, c, d, true)
 	if err == nil && !d.DryRun && len(made.Notes) > 0 {
@@ -59,10 +61,11 @@ func (s *Service) Declare(ctx context.Context, c Caller, d Declaration) (Entry, 
 	return e, made, err
 }
 
-// changeWithin is how long a call may take that creates, changes or deletes a queue.
-const changeWithin = queue.AdminWait
+// changeTimeout is the timeout for creating, changing or deleting a queue.
+const changeTimeout = queue.AdminWait
 
-// beginChange admits such a call. After nil, the caller calls end.
+// beginChange validates the queue's names, registers the call and applies changeTimeout. If it succeeds, the
+// caller must call end.
 func (s *Service) beginChange(ctx context.Context, q Queue) (_ context.Context, end func(), _ error) {
 	if err := checkNames(q); err != nil {
 		return nil, nil, err
@@ -71,7 +74,7 @@ func (s *Service) beginChange(ctx context.Context, q Queue) (_ context.Context, 
 		return nil, nil, err
 	}
 	ctx, stop := s.untilClose(ctx)
-	ctx, cancel := context.WithTimeout(ctx, changeWithin)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	return ctx, func() {
 		cancel()
 		stop()
@@ -79,7 +82,7 @@ func (s *Service) beginChange(ctx context.Context, q Queue) (_ context.Context, 
 	}, nil
 }
 
-func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway bool) (Entry, *queuewire.Made, error) {
+func (s *Service) create(ctx context.Context, c Caller, d Declaration, fromGateway bool) (Entry, *queuewire.Made, error) {
 	ctx, end, err := s.beginChange(ctx, d.Queue)
 	if err != nil {
 		return Entry{}, nil, err
@@ -91,18 +94,18 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 	if s.isProducerOfDeleted(c, &d) {
 		return Entry{}, nil, errWasDeleted()
 	}
-	if !ofGateway {
+	if !fromGateway {
 		if err := s.Allow(c, Need{OpCount, d.Queue}); err != nil {
 			return Entry{}, nil, err
 		}
 	}
-	var m *making
+	var m *queuePlanner
 	err = queue.Replan(ctx, func() error {
 		image, err := inner(s).CurrentImage(ctx)
 		if err != nil {
 			return err
 		}
-		m = &making{Plan: catalog.NewPlan(image), s: s, caller: c, d: d, ofGateway: ofGateway}
+		m = &queuePlanner{Plan: catalog.NewPlan(image), s: s, caller: c, d: d, fromGateway: fromGateway}
 		if err := m.plan(ctx); err != nil || m.Err != nil {
 			return cmp.Or(m.Err, err)
 		}
@@ -116,14 +119,14 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 		return Entry{}, nil, classify(err, Unavailable)
 	}
 	e := catalog.LookUp(m.Image, d.Queue)
-	if d.Mode == queuewire.OnlyCreate && !ofGateway && e.Works() && (m.made.Existed || !d.DryRun) {
+	if d.Mode == queuewire.OnlyCreate && !fromGateway && e.Works() && (m.made.Existed || !d.DryRun) {
 		m.made.Retries = retriesOf(&inner(s).Effective(d.Queue, e.Configs).Share)
 		if m.made.Existed {
 			m.made.Missing = missingConfigs(d.Configs, e)
 		}
 	}
 	if !d.DryRun {
-		if m.made.Removes != nil { // SQS and earlier clients cannot show it
+		if m.made.Removes != nil { // log the count, because SQS and older clients cannot show it
 			inner(s).Log().Warn("a change of a queue's settings removes jobs", "topic", d.Topic, "group", d.Group, "removes", m.made.Removes.String())
 		}
 		if m.made.RunsEarly != nil {
@@ -131,7 +134,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, ofGateway
 		}
 		inner(s).AwaitEffects(ctx, m.Plan)
 		m.resumePush(ctx, e)
-		if !ofGateway && !m.made.Existed && e.Works() && e.Start != nil {
+		if !fromGateway && !m.made.Existed && e.Works() && e.Start != nil {
 			if n := s.roughCount(ctx, e); n != nil {
 				m.made.Jobs = new(n.Ready + n.Locked + n.Delayed + n.Blocked)
 			}
@@ -144,8 +147,9 @@ func errWasDeleted() error {
 	return refusal(kerr.PolicyViolation, queuewire.WasDeleted, "the queue was deleted")
 }
 
-// isProducerOfDeleted reports whether a caller who may only publish asks for a topic's deleted queue. A mere denial would
-// let it publish jobs that no queue has.
+// isProducerOfDeleted reports whether a caller with only the permission to publish is asking for a queue that was
+// deleted while its topic was kept. After a plain authorization error, that caller would publish jobs that no
+// queue receives.
 func (s *Service) isProducerOfDeleted(c Caller, d *Declaration) bool {
 	if d.Mode != queuewire.OnlyCreate || !d.KeepDeleted || d.Group != d.Topic || s.May(c, Need{OpCount, d.Queue}) {
 		return false
@@ -154,7 +158,7 @@ func (s *Service) isProducerOfDeleted(c Caller, d *Declaration) bool {
 	return s.May(c, Need{OpPublish, d.Queue}) && !catalog.LookUp(image, d.Queue).Works() && catalog.WasDeleted(image, d.Queue) && image.Topic(d.Topic) != nil
 }
 
-// missingConfigs returns queuewire.Made.Missing.
+// missingConfigs lists the requested configs that an existing queue does not set. See queuewire.Made.Missing.
 func missingConfigs(wanted map[string]string, e Entry) (missing []string) {
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		_, isSet := e.Configs[name]
@@ -174,7 +178,7 @@ func retriesOf(c *configs.ShareGroupConfig) *queuewire.Retries {
 	return r
 }
 
-// checkSpec refuses what is wrong whatever exists.
+// checkSpec performs the validation that does not depend on the cluster's state.
 func checkSpec(spec *queuewire.Spec) error {
 	switch {
 	case !slices.Contains([]queuewire.Mode{queuewire.CreateOrChange, queuewire.OnlyChange, queuewire.OnlyCreate, queuewire.ForWorker}, spec.Mode):
@@ -196,8 +200,8 @@ func checkSpec(spec *queuewire.Spec) error {
 	return nil
 }
 
-// commit counts a plan for the caller's quota, proposes it, and audits it. That is not interrupted if the caller
-// hangs up, so that the audit log has all changes.
+// commit charges a plan to the caller's quota, proposes it, and writes the audit log. It continues if the caller
+// disconnects, so that the audit log misses no change.
 func (s *Service) commit(ctx context.Context, c Caller, p *catalog.Plan) error {
 	if p.Err != nil || len(p.Steps()) == 0 || ctx.Err() != nil {
 		return cmp.Or(p.Err, ctx.Err())
@@ -222,12 +226,12 @@ func (s *Service) commit(ctx context.Context, c Caller, p *catalog.Plan) error {
 	return err
 }
 
-// roughCountWithin is how long the answer to a change waits for counts.
-const roughCountWithin = 2 * time.Second
+// roughCountTimeout is how long the response to a change waits for job counts.
+const roughCountTimeout = 2 * time.Second
 
-// roughCount returns the counts of a queue that works, or nil if a leader does not tell them soon.
+// roughCount returns the job counts of a queue, or nil if a leader does not respond in time. The queue must have a topic.
 func (s *Service) roughCount(ctx context.Context, e Entry) *Counts {
-	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
 	counts, err := inner(s).RoughCount(ctx, e)
 	if err != nil {

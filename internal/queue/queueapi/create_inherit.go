@@ -13,11 +13,12 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// The parts of a plan that deal with what was there before: configs of the group, and a queue that has outlived its topic.
+// This file plans for existing state: configs that the group already has, and queues whose topic was deleted.
 
-// protection returns what a group that has only joined lacks to keep the messages of a gateway. It overwrites nothing.
-func (m *making) protection(e Entry) (ops []cluster.ConfigOp) {
-	if !m.ofGateway || !e.OnlyJoined() || !m.s.May(m.caller, Need{queue.OpConfigureGroup, m.d.Queue}) {
+// protectiveConfigs returns the configs that keep a gateway's messages from being lost, for a queue that exists
+// only because a Kafka consumer joined its group. It never overwrites a config that is set.
+func (m *queuePlanner) protectiveConfigs(e Entry) (ops []cluster.ConfigOp) {
+	if !m.fromGateway || !e.OnlyJoined() || !m.s.May(m.caller, Need{queue.OpConfigureGroup, m.d.Queue}) {
 		return nil
 	}
 	needs := setting.ForNew(setting.KeepsJobs)
@@ -32,9 +33,9 @@ func (m *making) protection(e Entry) (ops []cluster.ConfigOp) {
 	return ops
 }
 
-// inherited returns the configs that a new queue takes from its group: those that hold for the whole group, and
-// those that somebody has set for the group.
-func (m *making) inherited(t *cluster.Topic) map[string]string {
+// inherited returns the configs that a new queue inherits from its group: the group-wide configs, and those that
+// were explicitly set on the group.
+func (m *queuePlanner) inherited(t *cluster.Topic) map[string]string {
 	has := maps.Clone(m.Image.GroupConfigs(m.d.Group))
 	switch {
 	case catalog.HasQueues(m.Image, m.d.Group):
@@ -44,14 +45,14 @@ func (m *making) inherited(t *cluster.Topic) map[string]string {
 				has[name] = value
 			}
 		}
-	case m.ofGateway || t == nil: // nothing of an earlier queue
+	case m.fromGateway || t == nil: // inherit nothing from an earlier queue
 		return catalog.SetForGroup(m.Image, m.d.Group)
 	}
 	return has
 }
 
-// noteInherited names the configs that a new queue has only because of its group.
-func (m *making) noteInherited() {
+// noteInherited adds a note that lists the configs which a new queue has inherited from its group.
+func (m *queuePlanner) noteInherited() {
 	var taken []string
 	for _, name := range slices.Sorted(maps.Keys(m.has)) {
 		_, named := m.d.Configs[name]
@@ -64,17 +65,18 @@ func (m *making) noteInherited() {
 	}
 }
 
-// renews reports whether the call creates a queue whose topic was deleted and has come back, and must not leave it as it is.
-func (m *making) renews(e Entry) bool {
-	creates := m.d.Mode == queuewire.OnlyCreate && m.ofGateway || m.d.Mode == queuewire.CreateOrChange && e.OnLaterTopic() && e.OwnsTopic
+// needsReset reports whether the call must reset an existing queue, because the queue's topic was deleted and created again.
+func (m *queuePlanner) needsReset(e Entry) bool {
+	creates := m.d.Mode == queuewire.OnlyCreate && m.fromGateway || m.d.Mode == queuewire.CreateOrChange && e.OnLaterTopic() && e.OwnsTopic
 	return creates && e.OnLaterTopic() && !e.OnlyJoined() && m.s.May(m.caller, Need{queue.OpConfigureGroup, m.d.Queue}) && m.s.May(m.caller, Need{OpCreate, m.d.Queue})
 }
 
-// renew disturbs no job of such a queue. If a gateway has made it, it gets the configs of a new one, because its
-// definitions went with the topic. Any other only loses those that it has outlived.
-func (m *making) renew(ctx context.Context, e Entry) error {
+// resetConfigs resets the configs of a queue whose topic was created again, without affecting its jobs. A queue
+// that a gateway created gets the configs of a new queue, because its definitions were deleted with the topic. Any
+// other queue only loses its stale configs.
+func (m *queuePlanner) resetConfigs(ctx context.Context, e Entry) error {
 	m.has, m.wants = e.Configs, maps.Clone(e.Configs)
-	for _, name := range m.outlived(e) {
+	for _, name := range m.staleConfigs(e) {
 		delete(m.wants, name)
 	}
 	if e.OwnsTopic {
@@ -95,8 +97,9 @@ func (m *making) renew(ctx context.Context, e Entry) error {
 	return nil
 }
 
-// outlived returns the configs that would remove or hold up the jobs of a later topic, and that the call does not repeat.
-func (m *making) outlived(e Entry) (names []string) {
+// staleConfigs returns the configs that would remove or block jobs in the recreated topic, except those that the
+// call sets again.
+func (m *queuePlanner) staleConfigs(e Entry) (names []string) {
 	ofGroup := catalog.SetForGroup(m.Before, e.Group)
 	for name, value := range e.Configs {
 		if setting.Of(name).Is(setting.Private) && name != setting.Name && m.d.Configs[name] != value && ofGroup[name] != value {
@@ -106,8 +109,8 @@ func (m *making) outlived(e Entry) (names []string) {
 	return names
 }
 
-// noteWoken names the other queues that go on because their topic is created again.
-func (m *making) noteWoken() {
+// noteResumedQueues adds a note for each other queue that resumes because its topic is being created again.
+func (m *queuePlanner) noteResumedQueues() {
 	for q := range m.Before.QueuesOfTopic(m.d.Topic) {
 		if key := Queue(q.QueueKey); key != m.d.Queue && m.s.May(m.caller, Need{OpCount, key}) {
 			m.note("%s had lost this topic, and goes on with its old settings; if you do not need it, run: fanfold queue delete %s", key, key.Args())

@@ -18,20 +18,21 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// making is one attempt to plan a Declaration. It asks for each right when it finds that a step needs it.
-type making struct {
+// queuePlanner holds one attempt to turn a Declaration into a metadata change. It checks each permission when it
+// reaches a step that needs it.
+type queuePlanner struct {
 	*catalog.Plan
-	s         *Service
-	caller    Caller
-	d         Declaration
-	ofGateway bool
+	s           *Service
+	caller      Caller
+	d           Declaration
+	fromGateway bool
 
-	has, wants map[string]string // the queue's own configs before and after
-	layers     setting.Layers    // what policies give to a queue that exists
+	has, wants map[string]string // the queue's explicitly set configs, before and after the change
+	layers     setting.Layers    // the configs that AMQP policies apply to an existing queue
 	made       queuewire.Made
 }
 
-func (m *making) allow(q Queue, ops ...Operation) error {
+func (m *queuePlanner) allow(q Queue, ops ...Operation) error {
 	for _, op := range ops {
 		if err := m.s.Allow(m.caller, Need{op, q}); err != nil {
 			return err
@@ -40,11 +41,11 @@ func (m *making) allow(q Queue, ops ...Operation) error {
 	return nil
 }
 
-func (m *making) note(format string, args ...any) {
+func (m *queuePlanner) note(format string, args ...any) {
 	m.made.Notes = append(m.made.Notes, fmt.Sprintf(format, args...))
 }
 
-func (m *making) plan(ctx context.Context) error {
+func (m *queuePlanner) plan(ctx context.Context) error {
 	d := &m.d
 	if d.Mode == queuewire.OnlyChange && m.Before.Queue(cluster.QueueKey(d.Queue)) == nil {
 		if e, image, err := inner(m.s).Find(ctx, d.Queue); e.Queue == nil {
@@ -62,13 +63,13 @@ func (m *making) plan(ctx context.Context) error {
 	switch {
 	case d.Mode == queuewire.OnlyChange && (e.Queue == nil || d.Of.Queue != nil && (d.Of.ID != e.ID || !e.Works())):
 		return noQueue(d.Queue)
-	case m.renews(e):
-		if err = cmp.Or(m.planPush(), m.renew(ctx, e)); m.made.Existed {
+	case m.needsReset(e):
+		if err = cmp.Or(m.planPush(), m.resetConfigs(ctx, e)); m.made.Existed {
 			return err
 		}
 	case e.Works() && (d.Mode == queuewire.OnlyCreate || d.Mode == queuewire.ForWorker):
 		m.made.DeadTopic = e.DeadLetterTarget()
-		if ops := m.protection(e); e.Closing || ops != nil {
+		if ops := m.protectiveConfigs(e); e.Closing || ops != nil {
 			m.Add(&cluster.ChangeQueue{ID: e.ID, Version: e.Version, Ops: ops})
 		}
 		return nil
@@ -78,13 +79,13 @@ func (m *making) plan(ctx context.Context) error {
 		if m.s.May(m.caller, Need{OpTake, d.Queue}) {
 			m.Join(d.Queue)
 		}
-		return nil // otherwise it gets its entry when the worker joins
+		return nil // without that permission, the entry is created when the worker joins
 	case d.Mode == queuewire.ForWorker && !m.s.May(m.caller, Need{queue.OpConfigureGroup, d.Queue}):
 		return refusal(kerr.GroupAuthorizationFailed, queuewire.OnlyWorker, "set configs of group %q: that needs the right to alter-configs", d.Group)
 	case m.made.Existed, d.Mode == queuewire.ForWorker && e.Queue != nil:
 		err = cmp.Or(m.planPush(), m.change(ctx, e))
 	default:
-		m.made.WasDeleted = !m.ofGateway && m.rerunsDeleted()
+		m.made.WasDeleted = !m.fromGateway && m.rerunsDeleted()
 		err = cmp.Or(m.planPush(), m.create(ctx, e))
 	}
 	if err != nil || m.Err != nil {
@@ -100,7 +101,7 @@ func (m *making) plan(ctx context.Context) error {
 	return nil
 }
 
-// ownedBy returns changes that have a queue as a further owner.
+// ownedBy returns a copy of changes with the queue added to each definition's owners.
 func ownedBy(e Entry, changes []Change) []Change {
 	changes = slices.Clone(changes)
 	for i := range changes {
@@ -111,21 +112,22 @@ func ownedBy(e Entry, changes []Change) []Change {
 	return changes
 }
 
-func (m *making) refusesDeleted() bool {
+func (m *queuePlanner) refusesDeleted() bool {
 	d := &m.d
 	return d.Mode == queuewire.ForWorker && catalog.WasDeleted(m.Before, d.Queue) || d.KeepDeleted && m.rerunsDeleted()
 }
 
-// rerunsDeleted reports whether the queue was deleted while its topic stayed, and the call does not say where it begins.
-func (m *making) rerunsDeleted() bool {
+// rerunsDeleted reports whether creating the queue could run old jobs again: the queue was deleted, its topic was
+// kept, and the call gives no start position.
+func (m *queuePlanner) rerunsDeleted() bool {
 	d := &m.d
 	saysWhere := d.From != nil || d.Configs[setting.Reset] != ""
 	return catalog.WasDeleted(m.Before, d.Queue) && m.Before.Topic(d.Topic) != nil && !saysWhere
 }
 
-// find returns the entry of a queue. If there is none, it makes sure that one can be created: the group is of no
-// other type, has not joined in Kafka's way, and no deleted queue is in the way.
-func (m *making) find(ctx context.Context, q Queue) (Entry, error) {
+// find returns the entry of a queue. If there is none, it verifies that the queue can be created: the group is not
+// of another type, no Kafka consumer has just joined it, and no earlier deletion is still in progress.
+func (m *queuePlanner) find(ctx context.Context, q Queue) (Entry, error) {
 	if found := m.Before.Queue(cluster.QueueKey(q)); found != nil {
 		return catalog.Of(m.Before, found), nil
 	}
@@ -141,8 +143,8 @@ func (m *making) find(ctx context.Context, q Queue) (Entry, error) {
 	return Entry{}, inner(m.s).Image().Validate(m.Before.GroupUnchanged(q.Group))
 }
 
-// create plans a new queue. old is the entry of an earlier one that has lost its topic, or zero.
-func (m *making) create(ctx context.Context, old Entry) error {
+// create plans a new queue. old is the entry of an earlier queue whose topic was deleted, or the zero Entry.
+func (m *queuePlanner) create(ctx context.Context, old Entry) error {
 	d, t := &m.d, m.Before.Topic(m.d.Topic)
 	if t == nil {
 		if err := m.allow(d.Queue, OpCreate); err != nil {
@@ -167,14 +169,14 @@ func (m *making) create(ctx context.Context, old Entry) error {
 	if err := m.ensureTopics(ctx); err != nil {
 		return err
 	}
-	ownsTopic := m.ofGateway && d.makesTopic(m.Before)
+	ownsTopic := m.fromGateway && d.makesTopic(m.Before)
 	if d.Name != (Name{}) && (ownsTopic || d.Name.Name != d.Topic) {
 		m.wants[setting.Name] = d.Name.Escaped()
 	}
 	q := catalog.NewQueue(m.Image, cluster.QueueKey(d.Queue), m.wants)
 	q.OwnsTopic = ownsTopic
 	if t != nil {
-		if err := m.takeOver(ctx, q, t); err != nil {
+		if err := m.planStartOffsets(ctx, q, t); err != nil {
 			return err
 		}
 	}
@@ -186,16 +188,16 @@ func (m *making) create(ctx context.Context, old Entry) error {
 	return nil
 }
 
-// change plans the next version of a queue. A share group that has only joined gets what a queue needs to keep
-// its jobs, and dead letters.
-func (m *making) change(ctx context.Context, e Entry) error {
+// change plans a change of an existing queue. A queue that exists only because a Kafka consumer joined also gets a
+// dead-letter topic, and the configs that keep its jobs from being lost.
+func (m *queuePlanner) change(ctx context.Context, e Entry) error {
 	d := &m.d
-	if d.Mode == queuewire.OnlyChange && !m.ofGateway && !m.s.May(m.caller, Need{queue.OpDescribeConfigs, d.Queue}) {
-		if err := m.allow(d.Queue, queue.OpConfigureGroup); err != nil { // this right includes the other one
+	if d.Mode == queuewire.OnlyChange && !m.fromGateway && !m.s.May(m.caller, Need{queue.OpDescribeConfigs, d.Queue}) {
+		if err := m.allow(d.Queue, queue.OpConfigureGroup); err != nil { // the permission to alter configs implies describing them
 			return err
 		}
 	}
-	if !m.ofGateway {
+	if !m.fromGateway {
 		if err := m.allow(d.Queue, queue.OpDescribeConfigs); err != nil {
 			return err
 		}
@@ -204,7 +206,7 @@ func (m *making) change(ctx context.Context, e Entry) error {
 	m.has = m.layers.Own(e.Configs)
 	movesIn := e.OnLaterTopic() && !e.OwnsTopic && m.s.May(m.caller, Need{queue.OpConfigureGroup, d.Queue})
 	if movesIn && d.Mode == queuewire.CreateOrChange {
-		d.Unset = append(m.outlived(e), d.Unset...)
+		d.Unset = append(m.staleConfigs(e), d.Unset...)
 	}
 	completes := d.Mode != queuewire.OnlyChange && e.OnlyJoined() && !e.HoldsDeadLetters
 	var defaults map[string]string
@@ -240,8 +242,9 @@ func (m *making) change(ctx context.Context, e Entry) error {
 	return nil
 }
 
-// reportPolicies says where a policy covers a config that changes, and what else changes because the two meet.
-func (m *making) reportPolicies(e Entry, ops []cluster.ConfigOp) {
+// reportPolicies adds a note for each changed config that a policy overrides. It also reports effective values
+// that change indirectly through a policy.
+func (m *queuePlanner) reportPolicies(e Entry, ops []cluster.ConfigOp) {
 	inEffect, layers := m.layers.Changed(m.has, m.wants)
 	for _, name := range slices.Sorted(maps.Keys(layers.Policy)) {
 		_, covered := layers.Covered[name]
@@ -256,8 +259,9 @@ func (m *making) reportPolicies(e Entry, ops []cluster.ConfigOp) {
 	m.made.DeadTopic = m.valueWith(inEffect, setting.DeadLetters)
 }
 
-// configure sets m.wants. If there are defaults, the queue gets those that it lacks, and a dead-letter topic.
-func (m *making) configure(ctx context.Context, defaults map[string]string) error {
+// configure computes m.wants. If defaults is not nil, it fills in the unset configs from defaults, and gives the
+// queue a dead-letter topic.
+func (m *queuePlanner) configure(ctx context.Context, defaults map[string]string) error {
 	m.wants = map[string]string{}
 	maps.Copy(m.wants, m.has)
 	for name, value := range defaults {
@@ -289,41 +293,42 @@ func (m *making) configure(ctx context.Context, defaults map[string]string) erro
 		}
 		notes = append(notes, more...)
 	}
-	if !m.ofGateway {
+	if !m.fromGateway {
 		m.made.Notes = slices.Concat(m.made.Notes, notes, change.Surprises())
 	}
 	for name, value := range change.Asked {
 		m.want(name, value)
 	}
 	limit := setting.Of(setting.Deliveries)
-	beginsToGiveUp := m.has[limit.Config] == limit.Off && m.wants[limit.Config] != limit.Off && m.d.Mode == queuewire.CreateOrChange && !m.ofGateway
+	beginsToGiveUp := m.has[limit.Config] == limit.Off && m.wants[limit.Config] != limit.Off && m.d.Mode == queuewire.CreateOrChange && !m.fromGateway
 	return m.chooseDeadLetters(ctx, defaults != nil || beginsToGiveUp || m.d.SomeDeadLetters)
 }
 
 // wanted returns the value that a config will have.
-func (m *making) wanted(name string) string { return m.valueWith(m.wants, name) }
+func (m *queuePlanner) wanted(name string) string { return m.valueWith(m.wants, name) }
 
-// valueWith returns the value of a config if the queue has these of its own.
-func (m *making) valueWith(own map[string]string, name string) string {
+// valueWith returns the value that a config would have if own were the queue's explicitly set configs.
+func (m *queuePlanner) valueWith(own map[string]string, name string) string {
 	return inner(m.s).ConfigValue(catalog.WithImplied(m.Before, m.d.Queue, own), name)
 }
 
-// want sets a config, unless it has that value by default. An implied value is set too, because the
-// next change may end what implies it. So is what a queue does when it is full, because a policy would replace the default.
-func (m *making) want(name, value string) {
+// want sets a config, unless value is already its default. A value that another config implies is still set,
+// because that other config may change later. The overflow behaviour may also be set despite being the default,
+// because a policy would otherwise replace it.
+func (m *queuePlanner) want(name, value string) {
 	if m.wanted(name) != value || inner(m.s).ConfigValue(m.wants, name) != value || name == setting.Overflow && (m.layers.Policy[name] != "" || m.unlimited()) {
 		m.wants[name] = value
 	}
 }
 
-// unlimited reports whether the call leaves the queue without a length of its own.
-func (m *making) unlimited() bool {
+// unlimited reports whether the queue will have no explicitly set length limit.
+func (m *queuePlanner) unlimited() bool {
 	has := func(limit string) bool { return setting.Of(limit).On(m.wants) || setting.Of(limit).On(m.d.Configs) }
 	return !has(setting.MaxJobs) && !has(setting.MaxBytes)
 }
 
-// changes reports the configs that change, and returns them as those of this queue and those of its whole group.
-func (m *making) changes() (own, ofGroup []cluster.ConfigOp) {
+// changes adds the changed configs to m.made. It returns the operations for this queue and for its whole group separately.
+func (m *queuePlanner) changes() (own, ofGroup []cluster.ConfigOp) {
 	names := slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(m.has)), maps.Keys(m.wants))))
 	for _, name := range slices.Compact(names) {
 		before, had := m.has[name]
@@ -350,8 +355,8 @@ func (m *making) changes() (own, ofGroup []cluster.ConfigOp) {
 	return own, ofGroup
 }
 
-// changeGroup changes configs that hold for the whole group, and notes which other queues get them.
-func (m *making) changeGroup(ops []cluster.ConfigOp) {
+// changeGroup changes group-wide configs, and adds a note that lists the other queues affected.
+func (m *queuePlanner) changeGroup(ops []cluster.ConfigOp) {
 	if len(ops) == 0 {
 		return
 	}

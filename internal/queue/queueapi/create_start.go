@@ -14,10 +14,11 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// The parts of a plan that say where a queue begins on a topic that exists.
+// This file plans where a new queue starts in an existing topic.
 
-// takeOver sets where a new queue begins on a topic that exists, and notes what it gets less than on a new one.
-func (m *making) takeOver(ctx context.Context, q *cluster.Queue, t *cluster.Topic) error {
+// planStartOffsets sets the start offsets of a new queue in an existing topic. It adds notes about skipped records
+// and weak replication.
+func (m *queuePlanner) planStartOffsets(ctx context.Context, q *cluster.Queue, t *cluster.Topic) error {
 	m.noteRisk(t)
 	from := m.from()
 	if m.d.DryRun && from.Kind == queuewire.AtBeginning {
@@ -25,7 +26,7 @@ func (m *making) takeOver(ctx context.Context, q *cluster.Queue, t *cluster.Topi
 	}
 	if from.Kind == queuewire.AtBeginning { // this needs no leader
 		q.Start = []int64{0}
-		if ends := catalog.NotedEnds(m.Before, t.Name); ends != nil && m.ofGateway {
+		if ends := catalog.NotedEnds(m.Before, t.Name); ends != nil && m.fromGateway {
 			q.Start = ends
 		}
 		return nil
@@ -42,8 +43,8 @@ func (m *making) takeOver(ctx context.Context, q *cluster.Queue, t *cluster.Topi
 	return err
 }
 
-// noteRisk notes if the loss of one node or rack would stop a topic, although the cluster could prevent that.
-func (m *making) noteRisk(t *cluster.Topic) {
+// noteRisk adds a note if the loss of one node or rack would stop a topic, and a better placement is possible.
+func (m *queuePlanner) noteRisk(t *cluster.Topic) {
 	var nodes []risk.Node
 	for _, n := range m.Before.Nodes() {
 		nodes = append(nodes, risk.Node{ID: n.ID, Rack: n.Rack})
@@ -69,19 +70,19 @@ func (m *making) noteRisk(t *cluster.Topic) {
 }
 
 // from returns where a new queue begins on a topic that exists.
-func (m *making) from() queuewire.Position {
+func (m *queuePlanner) from() queuewire.Position {
 	d := &m.d
 	if d.From != nil {
 		return *d.From
 	}
-	if m.ofGateway {
+	if m.fromGateway {
 		return d.from(m.Before)
 	}
 	reset := d.Configs[setting.Reset]
 	if d.Mode == queuewire.ForWorker {
 		reset = m.wants[setting.Reset]
 	}
-	switch c, _ := configs.EffectiveGroup(configs.BrokerConfig{}, map[string]string{setting.Reset: cmp.Or(reset, "earliest")}); { // the plan refuses a wrong value
+	switch c, _ := configs.EffectiveGroup(configs.BrokerConfig{}, map[string]string{setting.Reset: cmp.Or(reset, "earliest")}); { // an invalid value is refused when the plan is validated
 	case c.Share.Earliest:
 		return queuewire.Position{Kind: queuewire.AtBeginning}
 	case c.Share.RecentMillis > 0:
@@ -90,7 +91,7 @@ func (m *making) from() queuewire.Position {
 	return queuewire.Position{Kind: queuewire.AtEnd}
 }
 
-// makesTopic reports whether the topic of a gateway's new queue is new, or was made for an earlier one like it.
+// makesTopic reports whether the topic of a gateway's new queue is new, or was created for an earlier queue of the same kind.
 func (d *Declaration) makesTopic(image *cluster.Image) bool {
 	t := image.Topic(d.Topic)
 	return t == nil || len(t.Configs) > 0 && maps.Equal(t.Configs, d.TopicConfigs) || catalog.MirrorsGatewayTopic(image, t)
@@ -101,7 +102,7 @@ func (d *Declaration) from(image *cluster.Image) queuewire.Position {
 	deleted := catalog.WasDeleted(image, d.Queue)
 	skips := deleted || d.Empty && catalog.Configs(image, d.Queue)[setting.Reset] == ""
 	for source := range image.QueuesWithTarget(d.Topic) {
-		if catalog.OwnDeadTopic(source.Configs) != "" || source.Configs[setting.DeadLettersTo] == setting.ToQueue && !deleted { // for a deleted queue they wait
+		if catalog.OwnDeadTopic(source.Configs) != "" || source.Configs[setting.DeadLettersTo] == setting.ToQueue && !deleted { // while a target queue is deleted, its dead letters wait at their source
 			skips = false
 		}
 	}
@@ -111,22 +112,24 @@ func (d *Declaration) from(image *cluster.Image) queuewire.Position {
 	return queuewire.Position{Kind: queuewire.AtBeginning}
 }
 
-// noteRecords tells a dry run how many jobs the queue would begin with, if the leaders say that soon.
-func (m *making) noteRecords(ctx context.Context, t *cluster.Topic) {
-	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+// noteRecords adds a note to a dry run with the number of existing records that would become jobs, if the leaders
+// respond in time.
+func (m *queuePlanner) noteRecords(ctx context.Context, t *cluster.Topic) {
+	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
 	if _, records, _ := inner(m.s).Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 {
 		m.note("%s of topic %s would become jobs; to begin without them, add: --from end", units.Plural(records, "record"), t.Name)
 	}
 }
 
-// noteLostJobs says what a share group may have lost while it was no queue, unless its topic is known to be empty.
-func (m *making) noteLostJobs(ctx context.Context, e Entry) {
+// noteLostJobs warns that a share group may have lost jobs before it was configured as a queue, unless its topic
+// is known to be empty.
+func (m *queuePlanner) noteLostJobs(ctx context.Context, e Entry) {
 	lost := setting.LostBeforeCreation(func(config string) string { return m.valueWith(m.has, config) }, m.d.Args())
 	if lost == "" || e.Log == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
 	if _, records, err := inner(m.s).Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 || err != nil {
 		m.note("%s", lost)

@@ -18,11 +18,11 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// The parts of a plan that concern a queue's topic and its dead letters.
+// This file plans a queue's topic, its dead-letter topic and its results topic.
 
-// chooseDeadLetters sets where the dead letters go: where the spec says, or where they go now. With byDefault,
-// a queue for which nobody has said that gets a dead-letter topic.
-func (m *making) chooseDeadLetters(ctx context.Context, byDefault bool) error {
+// chooseDeadLetters sets the dead-letter target from the spec, or keeps the current target. If there is neither
+// and byDefault is set, the queue gets the default dead-letter topic.
+func (m *queuePlanner) chooseDeadLetters(ctx context.Context, byDefault bool) error {
 	d, prefix := &m.d, inner(m.s).Settings().Share.DeadLetterPrefix
 	_, named := d.Configs[setting.DeadLetters]
 	has, set := m.wants[setting.DeadLetters]
@@ -56,14 +56,15 @@ func (m *making) chooseDeadLetters(ctx context.Context, byDefault bool) error {
 	return m.checkTarget(ctx, m.made.DeadTopic, m.wanted(setting.DeadLettersTo), prefix)
 }
 
-// changesTarget reports whether dead letters will go where they have not gone before.
-func (m *making) changesTarget() bool {
+// changesTarget reports whether the queue gets a new dead-letter target.
+func (m *queuePlanner) changesTarget() bool {
 	changes := func(name string) bool { return inner(m.s).ConfigValue(m.has, name) != m.wanted(name) }
 	return m.made.DeadTopic != "" && (changes(setting.DeadLetters) || changes(setting.DeadLettersTo))
 }
 
-// checkTarget refuses a new target of dead letters unless it works, and the caller could copy the jobs itself.
-func (m *making) checkTarget(ctx context.Context, name, kind, prefix string) error {
+// checkTarget validates a new dead-letter target. The caller must be allowed to read the queue and to publish to
+// the target, because dead letters copy jobs between them.
+func (m *queuePlanner) checkTarget(ctx context.Context, name, kind, prefix string) error {
 	switch {
 	case kind == setting.ToRouter && !inner(m.s).DeadLetters.HasRouter():
 		return refusal(kerr.InvalidConfig, "", "%s cannot be router, because no gateway of this node has one; choose queue or topic", setting.DeadLettersTo)
@@ -96,7 +97,7 @@ func (m *making) checkTarget(ctx context.Context, name, kind, prefix string) err
 }
 
 // ensureTopics creates the queue's topic and its dead-letter topic, if they are missing.
-func (m *making) ensureTopics(ctx context.Context) error {
+func (m *queuePlanner) ensureTopics(ctx context.Context) error {
 	d, configs := &m.d, m.d.TopicConfigs
 	if catalog.GetsDeadLetters(m.Before, d.Topic) {
 		configs = map[string]string{setting.TakesDeadLetters: "true"}
@@ -107,7 +108,7 @@ func (m *making) ensureTopics(ctx context.Context) error {
 	} else if err := m.createTopic(d.Topic, d.Partitions, configs); err != nil {
 		return err
 	} else {
-		m.noteWoken()
+		m.noteResumedQueues()
 	}
 	if name := catalog.OwnDeadTopic(m.wants); name != "" && name != d.Topic {
 		return m.ensureDeadLetters(ctx, Queue{Topic: name, Group: name})
@@ -115,8 +116,8 @@ func (m *making) ensureTopics(ctx context.Context) error {
 	return nil
 }
 
-// noteShape notes where a topic that exists is not as it was asked for.
-func (m *making) noteShape(t *cluster.Topic) {
+// noteShape adds a note if an existing topic's partition or replica count differs from the requested one.
+func (m *queuePlanner) noteShape(t *cluster.Topic) {
 	has := describeTopic(t)
 	if m.d.Partitions > 0 && has.Partitions != m.d.Partitions {
 		when := ""
@@ -134,7 +135,7 @@ func describeTopic(t *cluster.Topic) queuewire.Topic {
 	return queuewire.Topic{Name: t.Name, ID: t.ID, Partitions: int32(len(t.Partitions)), Replicas: int32(len(t.Partitions[0].Wanted()))}
 }
 
-func (m *making) createTopic(name string, partitions int32, configs map[string]string) error {
+func (m *queuePlanner) createTopic(name string, partitions int32, configs map[string]string) error {
 	if err := m.allow(Queue{Topic: name}, OpCreate); err != nil {
 		return err
 	}
@@ -153,11 +154,11 @@ func (m *making) createTopic(name string, partitions int32, configs map[string]s
 	return m.Err
 }
 
-// ensureDeadLetters gives the dead letters a topic that takes them, and a queue whose state says which of them
-// have been dealt with.
-func (m *making) ensureDeadLetters(ctx context.Context, dead Queue) error {
+// ensureDeadLetters makes sure that the dead-letter topic exists and accepts dead letters. It also creates a queue
+// on that topic, whose state tracks which dead letters have been handled.
+func (m *queuePlanner) ensureDeadLetters(ctx context.Context, dead Queue) error {
 	t := m.Before.Topic(dead.Topic)
-	if t != nil && !m.ofGateway && m.d.Mode != queuewire.OnlyChange {
+	if t != nil && !m.fromGateway && m.d.Mode != queuewire.OnlyChange {
 		if err := m.allow(dead, queue.OpDescribeTopicConfigs); err != nil {
 			return err
 		}
@@ -195,7 +196,7 @@ func (m *making) ensureDeadLetters(ctx context.Context, dead Queue) error {
 
 // planResults creates or adjusts the results topic if the call changes how long results are kept. That topic is a part
 // of the queue, so it needs no permission of its own.
-func (m *making) planResults() error {
+func (m *queuePlanner) planResults() error {
 	if m.made.Existed && m.has[setting.KeepResults] == m.wants[setting.KeepResults] {
 		return nil
 	}

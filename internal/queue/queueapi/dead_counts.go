@@ -12,21 +12,22 @@ import (
 )
 
 const (
-	// memoBytes is how much memory the memos of a node take together. Each counts for memoBase more than it has.
+	// memoBytes limits the total memory of a node's memos. memoBase is the overhead that is added for each memo.
 	memoBytes = 16 << 20
 	memoBase  = 1 << 10
-	// memoLife is how long a memo is used. Compaction may have removed some of its records by then.
+	// memoLife is how long a memo stays valid. It is limited because compaction may remove records that the memo has counted.
 	memoLife = 10 * time.Minute
 )
 
-// deadMemos has what this node has read to count dead letters.
+// deadMemos caches what this node has read from dead-letter topics, so that the next count need not read it again.
 type deadMemos struct {
 	mu    sync.Mutex
 	of    map[memoKey]*deadMemo
 	bytes int
 }
 
-// memoKey has the user, because a count that waits for one user's quota must not hold up another user.
+// memoKey identifies a memo. It includes the user, so that a count that is throttled by one user's quota does not
+// block another user.
 type memoKey struct {
 	user  principal.Principal
 	topic [16]byte
@@ -34,13 +35,13 @@ type memoKey struct {
 
 type deadMemo struct {
 	jobs.DeadMemo
-	inUse  chan struct{} // has an entry during a count, so that the next one finds what this one has read
+	inUse  chan struct{} // a lock held during a count, so that the next count can reuse its reads
 	made   time.Time
-	epochs []int32 // of the partitions' leaders; after a recovery, an offset may have another record
+	epochs []int32 // the partitions' leader epochs; after a recovery, an offset may hold a different record
 	bytes  int     // deadMemos.mu guards it
 }
 
-// get returns a memo, which may be new.
+// get returns the memo for k. It creates a new one if the memo is missing or outdated.
 func (all *deadMemos) get(k memoKey, epochs []int32) *deadMemo {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -55,7 +56,8 @@ func (all *deadMemos) get(k memoKey, epochs []int32) *deadMemo {
 	return m
 }
 
-// resize notes the size of a memo. If all take too much, it drops any others, and at last this one.
+// resize records the size of m, and evicts other memos while the total exceeds memoBytes. It evicts m only if m
+// alone is too large.
 func (all *deadMemos) resize(k memoKey, m *deadMemo, bytes int) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -75,7 +77,8 @@ func (all *deadMemos) resize(k memoKey, m *deadMemo, bytes int) {
 	}
 }
 
-// countDead counts whose dead letters a holder has. It counts none if the caller gets no turn in time.
+// countDead counts the dead letters in the queue holder by their source. It returns empty counts if the caller
+// gets no turn (see Service.Turn) in time.
 func (s *Service) countDead(ctx context.Context, c Caller, holder Entry, most queuewire.Amount) *queuewire.DeadCounts {
 	k := memoKey{c.Principal, holder.Log.ID}
 	m := s.memos.get(k, inner(s).LeaderEpochs(holder.Log))

@@ -12,34 +12,35 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// A reader has its room before it knows how large a compressed batch is, and events often compress fifty to one.
-// So a fetch is decoded only until its page is full, and the readers of large batches take turns.
+// A reader reserves memory before it knows the decompressed size of a batch, and events often compress fifty to
+// one. To bound memory, a fetch is decoded only until its page is full, and only one reader per node decompresses
+// large batches at a time. That reader is said to have the turn.
 
 const (
-	// largeBatch is the size above which a decompressed batch needs the node's turn, and largestBatch is its limit.
+	// largeBatch is the decompressed size above which a reader needs the turn. largestBatch is the maximum decompressed size.
 	largeBatch   = 4 << 20
 	largestBatch = 128 << 20
-	// largeTurnWithin is how long a reader keeps that turn at most.
-	largeTurnWithin = 10 * time.Second
+	// maxLargeBatchTurn is how long a reader keeps that turn at most.
+	maxLargeBatchTurn = 10 * time.Second
 )
 
 // Decoder decodes the fetches of one reader. Several goroutines may use it.
 type Decoder struct {
 	memory    *Memory
-	reader    context.Context // its end gives the turn back
+	reader    context.Context // the turn is released when this context ends
 	pageBytes int
 
 	mu   lock.Mutex
-	turn context.Context // ends with the turn; nil: it has had none
+	turn context.Context // ends when the turn is released; nil before the first turn
 }
 
-// NewDecoder returns a Decoder for a reader that holds its records until ctx ends. It leaves out the batches
-// behind the first pageBytes that it has decompressed.
+// NewDecoder returns a Decoder for a reader that holds its records until ctx ends. In each fetch, the Decoder
+// stops once it has decompressed pageBytes.
 func (m *Memory) NewDecoder(ctx context.Context, pageBytes int) *Decoder {
 	return &Decoder{memory: m, reader: ctx, pageBytes: pageBytes}
 }
 
-// Decode is kgo.ProcessFetchPartition. It fails if ctx ends while a large batch waits.
+// Decode wraps kgo.ProcessFetchPartition. It fails if ctx ends while it waits for the turn to decompress a large batch.
 func (d *Decoder) Decode(ctx context.Context, opts kgo.ProcessFetchPartitionOpts, answer *kmsg.FetchResponseTopicPartition) (_ kgo.FetchPartition, next int64, _ error) {
 	return (&decoding{Decoder: d, ctx: ctx}).decode(opts, answer)
 }
@@ -55,7 +56,7 @@ func (d *Decoder) awaitTurn(ctx context.Context) error {
 	if !ok {
 		return errNoMemory
 	}
-	turn, cancel := context.WithTimeout(d.reader, largeTurnWithin)
+	turn, cancel := context.WithTimeout(d.reader, maxLargeBatchTurn)
 	context.AfterFunc(turn, func() {
 		cancel()
 		turns.Release(one)
@@ -68,8 +69,8 @@ func (d *Decoder) awaitTurn(ctx context.Context) error {
 type decoding struct {
 	*Decoder
 	ctx     context.Context
-	bytes   int   // that it has decompressed
-	stopped error // why it has not decompressed the last batch, although that may be sound
+	bytes   int   // decompressed so far
+	stopped error // why decoding stopped early; it does not mean that the batch is corrupt
 }
 
 var errPageFull = errors.New("the page is full")

@@ -26,8 +26,7 @@ func (s *Service) withLockLimit(configs map[string]string) map[string]string {
 	return configs
 }
 
-// DefaultDeadTopic returns the dead-letter topic that a queue would have got if nobody had named one: the one that all
-// queues of its group share, or dlq.NAME.
+// DefaultDeadTopic returns a queue's default dead-letter topic: the topic that all queues of its group share, or else dlq.NAME.
 func (s *Service) DefaultDeadTopic(q Queue) string {
 	image := inner(s).Image()
 	usual := inner(s).Settings().Share.DeadLetterPrefix + q.Topic

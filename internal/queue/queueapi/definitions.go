@@ -16,16 +16,17 @@ type (
 	Definition = cluster.Definition
 	// Change writes or removes one Definition.
 	Change = cluster.DefinitionChange
-	// Owner is something that takes its definitions along when it goes. Package cluster makes them.
+	// Owner is an object, such as a queue or a topic, whose deletion also deletes its definitions. Package cluster has
+	// the constructors.
 	Owner = cluster.Owner
 )
 
-// Definitions is what gateways see of the metadata at one moment. It never changes, and two values
-// are equal if nothing has changed between them. It is not filtered by rights: a gateway calls
-// [Service.Allow] before it shows any of it.
+// Definitions is an immutable snapshot of the metadata, for gateways. Two values are equal if nothing has changed
+// between them. It is not filtered by permissions, so a gateway must call [Service.Allow] before it shows any of
+// it.
 type Definitions struct{ image *cluster.Image }
 
-// Definitions returns the newest ones that this node has.
+// Definitions returns this node's latest snapshot, which may lag behind other nodes.
 func (s *Service) Definitions() Definitions { return Definitions{inner(s).Image()} }
 
 // Ancestry lists the topics from which a mirror's records were copied.
@@ -34,27 +35,28 @@ type Ancestry = mirrorwire.Ancestry
 // Ancestry is empty for a topic that never was a mirror.
 func (d Definitions) Ancestry(topic string) Ancestry { return catalog.Ancestry(d.image, topic) }
 
-// CatchUp returns definitions with all changes that any node had confirmed before the call. In a
-// cluster that costs a write to a majority's disks, which callers at the same time share.
+// CatchUp returns a snapshot with every change that any node had confirmed before the call. In a cluster this
+// costs one replicated write, which concurrent callers share.
 func (s *Service) CatchUp(ctx context.Context) (Definitions, error) {
 	image, err := inner(s).CurrentImage(ctx)
 	return Definitions{image}, classify(err, Unavailable)
 }
 
-// Recent returns when Definitions has all changes that Define has confirmed on any node. It mostly costs
-// nothing, so a gateway calls it before it routes a message. It fails if the metadata has no leader.
+// Recent waits until Definitions includes every change that Define has confirmed on any node. It usually returns
+// at once, so a gateway can call it before it routes each message. It fails if the metadata has no leader.
 func (s *Service) Recent(ctx context.Context) error {
 	return classify(inner(s).Recent(ctx), Unavailable)
 }
 
-// Spread makes what this node has now count for Recent on all nodes, as Define does with its changes.
+// Spread extends the guarantee of Recent, on all nodes, to the metadata that this node has now. Define does this
+// for its own changes.
 func (s *Service) Spread(ctx context.Context) { inner(s).Spread(ctx) }
 
-// Changed returns a channel that is closed when Definitions may return newer ones. Call it before
-// Definitions, so that no change is missed.
+// Changed returns a channel that is closed when a newer snapshot may be available. Call it before Definitions, so
+// that no change is missed.
 func (s *Service) Changed() <-chan struct{} { return inner(s).Changed() }
 
-// ThisRun returns this node's id, and the owner that goes when the node starts again or is removed.
+// ThisRun returns this node's id, and an Owner whose definitions are deleted when the node restarts or is removed.
 func (s *Service) ThisRun() (int32, Owner) {
 	id := inner(s).NodeID()
 	if n := inner(s).Image().Node(id); n != nil {
@@ -63,10 +65,10 @@ func (s *Service) ThisRun() (int32, Owner) {
 	return id, ""
 }
 
-// Hold returns what a restored cluster does not do yet.
+// Hold returns the cluster's hold, which suspends some activities after a restore.
 func (d Definitions) Hold() cluster.Hold { return d.image.Hold() }
 
-// IsMirror reports whether a topic's jobs are still those of another cluster.
+// IsMirror reports whether a topic is a mirror, whose jobs still belong to another cluster.
 func (d Definitions) IsMirror(topic string) bool { return d.image.IsMirror(topic) }
 
 // AwaitResume waits until the cluster has no hold. It returns false if ctx ends first. A new hold can begin
@@ -88,15 +90,15 @@ func (s *Service) AwaitResume(ctx context.Context) bool {
 // Get returns the definition with a key. If there is none, its Version is 0.
 func (d Definitions) Get(key string) (Definition, bool) { return d.image.Definition(key) }
 
-// Prefix walks the definitions whose keys begin with a text, by ascending key.
+// Prefix yields the definitions whose keys begin with text, in key order.
 func (d Definitions) Prefix(text string) iter.Seq2[string, Definition] {
 	return d.image.Definitions(text)
 }
 
-// OwnedBy walks the keys of an owner's definitions.
+// OwnedBy yields the keys of an owner's definitions.
 func (d Definitions) OwnedBy(o Owner) iter.Seq[string] { return d.image.DefinitionsOf(o) }
 
-// ChangedSince yields the keys that were written or removed since. The zero value has no definitions.
+// ChangedSince yields the keys that were written or removed after the snapshot earlier. A zero snapshot counts as empty.
 func (d Definitions) ChangedSince(earlier Definitions) iter.Seq[string] {
 	return d.image.DefinitionsChangedSince(earlier.image)
 }
@@ -104,20 +106,20 @@ func (d Definitions) ChangedSince(earlier Definitions) iter.Seq[string] {
 // Topic returns a topic, or nil.
 func (d Definitions) Topic(name string) *cluster.Topic { return d.image.Topic(name) }
 
-// TopicsFrom walks the topics whose names are not below one, by ascending name.
+// TopicsFrom yields the topics in name order, starting at name.
 func (d Definitions) TopicsFrom(name string) iter.Seq[*cluster.Topic] {
 	return d.image.TopicsFrom(name)
 }
 
-// Config returns all configs of a queue as they count now, with the defaults.
+// Config returns a queue's effective configs, including the defaults.
 func (s *Service) Config(q Queue) configs.ShareGroupConfig { return inner(s).QueueConfig(q) }
 
-// Operation is a kind of call that needs rights.
+// Operation is a kind of call that needs permissions.
 type Operation = queue.Operation
 
-// The operations. gatewayNeeds in package broker has the rights for each.
+// The operations. gatewayNeeds in package broker has the permissions for each.
 const (
-	OpPublish   = queue.OpPublish // also the target of a route
+	OpPublish   = queue.OpPublish // also required on the target of a route
 	OpTake      = queue.OpTake
 	OpDiscard   = queue.OpDiscard
 	OpCount     = queue.OpCount
@@ -125,20 +127,20 @@ const (
 	OpCreate    = queue.OpCreate
 	OpConfigure = queue.OpConfigure
 	OpDelete    = queue.OpDelete
-	OpRead      = queue.OpRead // the source of a route
+	OpRead      = queue.OpRead // required on the source of a route
 
 	OpDescribeCluster = queue.OpDescribeCluster
 	OpAlterCluster    = queue.OpAlterCluster
 )
 
-// Need is an operation on a queue. An exchange or a topic of SNS has the ACLs of the queue that its
-// [Name] would have.
+// Need is an operation on a queue that must be authorized. An AMQP exchange or an SNS topic uses the ACLs of a
+// queue with the same [Name].
 type Need struct {
 	Op Operation
 	Queue
 }
 
-// Allow returns why a caller may not do all of the operations, or nil. A refusal is audited.
+// Allow returns an error unless the caller may perform all of the operations. A denial is written to the audit log.
 func (s *Service) Allow(c Caller, needs ...Need) error {
 	for _, n := range needs {
 		if err := s.gate.Allow(c, n.Op, n.Topic, n.Group); err != nil {
@@ -148,14 +150,14 @@ func (s *Service) Allow(c Caller, needs ...Need) error {
 	return nil
 }
 
-// May is Allow for the entries of a list, where a refusal is no event.
+// May is like Allow, but does not audit a denial. Use it to filter lists.
 func (s *Service) May(c Caller, n Need) bool { return s.gate.May(c, n.Op, n.Topic, n.Group) }
 
-// Define applies all changes or none, if the caller may do all that needs names. It returns their
-// version when every living node has them. The error is [Outdated] if a version is not as expected, and
-// [NotFound] if an owner is missing; this node's Definitions then show why.
+// Define authorizes needs, and applies the changes atomically. It returns their version once every live node has
+// them. The error is [Outdated] if a version is not the expected one, and [NotFound] if an owner is missing. In
+// both cases this node's Definitions already include the conflicting change.
 //
-// needs is empty only for what a gateway does by itself, such as removing an expired queue's entry.
+// needs may be empty only for a gateway's own housekeeping, such as removing an expired queue's entry.
 func (s *Service) Define(ctx context.Context, c Caller, needs []Need, changes ...Change) (version uint64, err error) {
 	if err := s.begin(); err != nil {
 		return 0, err
@@ -175,5 +177,5 @@ func (s *Service) Define(ctx context.Context, c Caller, needs []Need, changes ..
 	return version, classify(err, Unavailable)
 }
 
-// Audit notes a caller as the author of definitions that a gateway has changed with a queue of [Itself].
+// Audit records c in the audit log as the author of changes that a gateway has made as [Itself].
 func (s *Service) Audit(c Caller, changes ...Change) { s.gate.Defined(c, changes) }

@@ -17,18 +17,19 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// Deletion is a queue to delete, with what a gateway adds.
+// Deletion is a request to delete a queue, with additional options for gateways.
 type Deletion struct {
 	queuewire.Delete
-	// If returns why the queue must stay, or nil. It may be called several times. If [Service.Keep] or a
-	// declaration begins after its last call, the queue stays, or that one learns that it is gone.
+	// If is a condition that returns an error to prevent the deletion. It may be called several times. A
+	// [Service.Keep] or a declaration that starts after the last call either prevents the deletion or finds the queue
+	// deleted.
 	If func(context.Context, Entry) error
-	// Definitions are applied in the same step. Those that belong to the queue go by themselves.
+	// Definitions are applied atomically with the deletion. Definitions that the queue owns are deleted automatically.
 	Definitions []Change
 }
 
-// Delete deletes one queue with its settings and definitions, and its group if that has no other queue. It is
-// one step, and never hits a later queue of the same name.
+// Delete deletes a queue with its settings and definitions, and also its group if the group has no other queue. It
+// is atomic, and never deletes a newer queue with the same name.
 func (s *Service) Delete(ctx context.Context, c Caller, d Deletion) (*queuewire.Deleted, error) {
 	ctx, end, err := s.beginChange(ctx, d.Queue)
 	if err != nil {
@@ -51,7 +52,7 @@ func (s *Service) Delete(ctx context.Context, c Caller, d Deletion) (*queuewire.
 	r := &removal{s: s, caller: c, d: d}
 	if err := queue.Replan(ctx, func() error { return r.attempt(ctx) }); err != nil {
 		if r.closing != nil {
-			_ = inner(s).Reopen(s.open, r.closing) // if this fails, all nodes try it a moment later
+			_ = inner(s).Reopen(s.open, r.closing) // if this fails, any node reopens the queue shortly afterwards
 		}
 		return nil, classify(err, Unavailable)
 	}
@@ -65,18 +66,19 @@ func errReplaced(q Queue) error {
 	return refusal(kerr.GroupIDNotFound, "", "%s was deleted by another call meanwhile", q)
 }
 
-// removal is one call of Delete.
+// removal holds the state of one call of Delete.
 type removal struct {
 	*catalog.Plan // of the last attempt
 	s             *Service
 	caller        Caller
 	d             Deletion
 
-	closing *cluster.Queue // the version that this call has made
+	closing *cluster.Queue // the entry that this call has marked as closing, or nil
 	deleted queuewire.Deleted
 }
 
-// attempt finds all that would refuse the deletion before it closes the queue, so that a refusal disturbs nobody.
+// attempt tries the deletion once. It runs all checks before it closes the queue, so that a refused deletion does
+// not disturb clients, and repeats them afterwards.
 func (r *removal) attempt(ctx context.Context) (err error) {
 	image := inner(r.s).Image()
 	if r.d.Topics != queuewire.KeepTopics {
@@ -123,7 +125,8 @@ func (r *removal) check(ctx context.Context, image *cluster.Image, e Entry) erro
 	return err
 }
 
-// checkConditions returns why a queue that works must stay, and its counts if they are known.
+// checkConditions returns an error if d.IfEmpty or d.If prevents the deletion. It also returns the queue's counts
+// if they are known.
 func (s *Service) checkConditions(ctx context.Context, d *Deletion, e Entry) (counts *Counts, _ error) {
 	if d.IfEmpty {
 		n, err := inner(s).Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group})
@@ -143,9 +146,9 @@ func (s *Service) checkConditions(ctx context.Context, d *Deletion, e Entry) (co
 	return counts, nil
 }
 
-// close returns a version of the queue that all nodes know to be closing.
+// close marks the queue as closing, and returns its entry once all nodes know that.
 func (r *removal) close(ctx context.Context, e Entry) (Entry, error) {
-	if e.Closing && (e.Sealed || !r.d.IfEmpty) { // two calls would make each other begin again
+	if e.Closing && (e.Sealed || !r.d.IfEmpty) { // closing it again would make concurrent deletions restart each other
 		inner(r.s).Spread(ctx)
 		return e, nil
 	}
@@ -162,12 +165,12 @@ func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error
 	r.Plan, r.deleted = catalog.NewPlan(image), queuewire.Deleted{ID: e.ID}
 	of := queuewire.Deletion{Topic: e.Topic, Group: e.Group, DeadTopic: catalog.OwnDeadTopic(e.Configs), DeadLetterQueue: r.d.Topics == queuewire.DeleteUnread}
 	for q := range image.QueuesWithTarget(of.DeadTopic) {
-		if q.Group == e.Group && q.ID != e.ID && image.Topic(q.Topic) != nil { // the dead-letter topic goes with the last of them
+		if q.Group == e.Group && q.ID != e.ID && image.Topic(q.Topic) != nil { // a shared dead-letter topic is deleted with the last queue that uses it
 			r.deleted.Kept, of.DeadTopic = []string{of.DeadTopic}, ""
 			break
 		}
 	}
-	withTopics, err := r.takesTopics(of)
+	withTopics, err := r.deletesTopics(of)
 	if err != nil {
 		return err
 	}
@@ -213,7 +216,7 @@ func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error
 	return r.Err
 }
 
-// remove plans the deletion of one entry, unless members of its group work on it.
+// remove plans the deletion of one entry. It fails if members of the group still subscribe to the topic.
 func (r *removal) remove(ctx context.Context, e Entry, topicStays bool) error {
 	g, err := inner(r.s).SyncGroup(ctx, e.Group)
 	if err != nil {
@@ -225,17 +228,17 @@ func (r *removal) remove(ctx context.Context, e Entry, topicStays bool) error {
 	r.Plan.Delete(e, topicStays)
 	if topicStays && e.Works() && e.Group == e.Topic && catalog.GetsDeadLetters(r.Image, e.Topic) {
 		r.deleted.GetsDeadLetters = true
-		ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+		ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 		defer cancel()
-		if ends, _, err := inner(r.s).Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); err == nil { // otherwise the next queue has all
+		if ends, _, err := inner(r.s).Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); err == nil { // on an error, a later queue on this topic gets the old records too
 			r.NoteEnds(e.Log, ends)
 		}
 	}
 	return r.Err
 }
 
-// takesTopics reports whether the topics go with the queue.
-func (r *removal) takesTopics(of queuewire.Deletion) (bool, error) {
+// deletesTopics reports whether the queue's topics are deleted with it.
+func (r *removal) deletesTopics(of queuewire.Deletion) (bool, error) {
 	if r.d.Topics == queuewire.KeepTopics {
 		return false, nil
 	}
@@ -252,8 +255,9 @@ func (r *removal) takesTopics(of queuewire.Deletion) (bool, error) {
 	return false, refusal(kerr.PolicyViolation, "", "a share group that you may not describe %s; nothing was deleted", harm)
 }
 
-// Keep is for a gateway that has just noted a use of a queue which [Deletion].If would see. It returns nil if
-// no deletion can miss that use, and [NotFound] if the queue is gone.
+// Keep cancels a conditional deletion in progress. A gateway calls it after recording a use of the queue that
+// [Deletion].If checks for. It returns nil once no deletion can miss that use, and [NotFound] if the queue is
+// already deleted.
 func (s *Service) Keep(ctx context.Context, e Entry) error {
 	return classify(queue.Replan(ctx, func() error {
 		if err := inner(s).Recent(ctx); err != nil {
@@ -269,12 +273,13 @@ func (s *Service) Keep(ctx context.Context, e Entry) error {
 	}), Unavailable)
 }
 
-// Reached returns nil if a message that was just committed to a queue's topic is in that queue. The error is
-// [NotFound] if the queue was deleted first, while its topic has stayed. A gateway calls it before it confirms.
+// Reached verifies that a message that was just committed to a queue's topic has reached the queue. It returns
+// [NotFound] if the queue was deleted first and only its topic remains. A gateway calls it before it confirms the
+// message.
 func (s *Service) Reached(ctx context.Context, e Entry) error {
 	now := s.Definitions().Current(e)
 	if now.Works() && now.Sealed {
-		ctx, cancel := context.WithTimeout(ctx, changeWithin)
+		ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()
 		version := now.Version
 		if !inner(s).AwaitImage(ctx, func(image *cluster.Image) bool {

@@ -17,7 +17,7 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Describe returns one queue. It may be without its topic.
+// Describe describes one queue, even if its topic has been deleted.
 func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) (none queuewire.Described, _ error) {
 	ctx, end, err := s.beginChange(ctx, d.Queue)
 	if err != nil {
@@ -26,7 +26,7 @@ func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) 
 	defer end()
 	forRole := !d.Counts && !d.State && !d.Workers && slices.Equal(d.ConfigNames, []string{setting.DeadLetters}) && s.May(c, Need{Op: queue.OpAlterCluster})
 	if forRole {
-		c = Itself(c.Listener) // a user who manages the ACLs needs this name to grant the role of an operator
+		c = Itself(c.Listener) // a user who manages ACLs needs the dead-letter topic's name to grant the operator role
 	}
 	if err := s.Allow(c, Need{OpCount, d.Queue}); err != nil {
 		return none, err
@@ -60,18 +60,19 @@ func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) 
 	return described, err
 }
 
-// SendPatience is how long a message for one queue waits for the metadata's leader. Its partition does not need that.
+// SendPatience is how long a publish to a single queue waits for recent metadata. It is short because partitions
+// work without a metadata leader.
 const SendPatience = 200 * time.Millisecond
 
-// RecentWithin is Recent for a call that is of use while the metadata has no leader too.
-func (s *Service) RecentWithin(ctx context.Context, patience time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// RecentWithin is a best-effort Recent with a timeout, for calls that should also work while the metadata has no leader.
+func (s *Service) RecentWithin(ctx context.Context, maxWait time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	_ = inner(s).Recent(ctx)
 }
 
-// List returns a page of the queues that the caller may describe, and counts only these. The list of a topic
-// is for decisions about that topic, so it fails if a queue is hidden.
+// List returns a page of the queues that the caller may describe. A list for one topic fails if any of the topic's
+// queues is hidden from the caller, because clients use that list to make decisions about the topic.
 func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page queuewire.Page, err error) {
 	if l.Most = cmp.Or(l.Most, queuewire.MaxPage); l.Most < 1 || l.Most > queuewire.MaxPage {
 		return page, errorf(Invalid, "a page has 1 to %d queues, not %d", queuewire.MaxPage, l.Most)
@@ -122,19 +123,20 @@ func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page qu
 	return page, nil
 }
 
-// askedTogether is how many leaders and coordinators one call asks at a time.
-const askedTogether = 64
+// maxParallelRequests limits the concurrent requests that one call sends to leaders and coordinators.
+const maxParallelRequests = 64
 
-// describe returns the details of queues that the caller may describe. With runs, it counts only that partition.
+// describe returns the details of entries, which must already be authorized. If runs is not nil, it counts only
+// the partition in runs.
 func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want queuewire.Details, runs *queuewire.RunsOf) []queuewire.Described {
-	patience := queue.AdminWait
+	maxWait := queue.AdminWait
 	if want.Partial {
-		patience = queue.ElectionWait
+		maxWait = queue.ElectionWait
 	}
-	electing, stop := context.WithTimeout(ctx, patience)
+	electing, stop := context.WithTimeout(ctx, maxWait)
 	defer stop()
 	all := make([]queuewire.Described, len(entries))
-	var questions []func()
+	var requests []func()
 	for i, e := range entries {
 		d := &all[i]
 		d.Queue, d.ID, d.NoTopic = e.Key(), e.ID, !e.Works()
@@ -147,12 +149,12 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 		switch _, pushes := s.Definitions().Get(PushKey(d.Queue)); {
 		case !want.Workers && (!want.Counts || runs != nil):
 		case pushes:
-			questions = append(questions, func() { d.Push = s.describePush(ctx, c, e) })
+			requests = append(requests, func() { d.Push = s.describePush(ctx, c, e) })
 		default:
 			d.Push = s.stoppedSubscription(e)
 		}
 		if want.State {
-			questions = append(questions, func() { d.State = inner(s).GroupState(ctx, electing, e.Group) })
+			requests = append(requests, func() { d.State = inner(s).GroupState(ctx, electing, e.Group) })
 		}
 		if !want.Counts || !e.Works() {
 			continue
@@ -161,21 +163,21 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 			if of := *cmp.Or(runs, &queuewire.RunsOf{Partition: number}); of.Partition == number {
 				at := len(d.Partitions)
 				d.Partitions = append(d.Partitions, queuewire.Partition{})
-				questions = append(questions, func() { d.Partitions[at] = s.describePartition(ctx, electing, e, of) })
+				requests = append(requests, func() { d.Partitions[at] = s.describePartition(ctx, electing, e, of) })
 			}
 		}
 	}
 	if want.Workers {
-		questions = append(questions, func() { s.describeWorkers(ctx, entries, all) })
+		requests = append(requests, func() { s.describeWorkers(ctx, entries, all) })
 	}
-	if want.Counts && want.Partial && runs == nil { // as people ask, and not programs that are about to change the queue
-		questions = append(questions, func() { s.describeStalls(ctx, entries, all) })
+	if want.Counts && want.Partial && runs == nil { // only for display, not for a program that is about to change the queue
+		requests = append(requests, func() { s.describeStalls(ctx, entries, all) })
 	}
-	wait.Parallel(questions, askedTogether)
+	wait.Parallel(requests, maxParallelRequests)
 	return all
 }
 
-// describeStalls adds the coordinators' verdicts to the descriptions of entries.
+// describeStalls adds whether each queue is stalled, stuck or failing, as reported by its coordinator.
 func (s *Service) describeStalls(ctx context.Context, entries []Entry, all []queuewire.Described) {
 	groups := make([]string, len(entries))
 	for i, e := range entries {

@@ -1,15 +1,22 @@
-// Package queueapi is the queue service as gateways see it. A gateway translates its protocol into
-// calls of a [Service], and holds no rule of a queue. Every call works on any node, names its
-// [Caller], and is checked by the broker's table of rights (queue.Gate). The Service hands out nothing
-// through which a gateway could pass that check.
+// Package queueapi is the interface between the gateways and the queue service. A gateway translates its protocol
+// into calls of a [Service], and contains no queue logic. Every call works on any node. It takes a [Caller], whose
+// permissions the broker checks through queue.Gate. The Service exposes none of its internals through which a
+// gateway could bypass that check.
 //
-// The command line and the library reach the calls that manage queues through [Service.Answer]. Rights and quotas
-// are checked on the caller's node. Package jobs has the rules for finding and changing jobs, and [Service.Cluster] is what it works on.
+// The command line and the Go library manage queues through [Service.Answer]. Permissions and quotas are checked
+// on the node that the caller is connected to. The logic for finding and changing jobs is in package jobs, which
+// reaches the cluster through [Service.Cluster].
 //
-// All errors are an [*Error].
+// All errors have the type [*Error].
+//
+// # Terms
+//
+// A definition is a key and a value that a gateway stores in the metadata, such as a binding. A queue "works" if
+// both its entry and its topic exist. Room is memory reserved from the node's [Memory]. A turn is one of a limited
+// number of slots for concurrent calls (see [Service.Turn]).
 //
 // # Goroutines
 //
-// Calls run on their caller's goroutine, and long polls wait there. A call that starts others waits
-// for them. [Service.Close] ends the long polls, and waits for all calls.
+// Calls, including long polls, run on their caller's goroutine. A call that starts goroutines waits for them.
+// [Service.Close] ends the long polls, and waits for all calls.
 package queueapi

@@ -23,8 +23,9 @@ func (m *Message) checkID() error {
 	return classify(err, Invalid)
 }
 
-// dedupGroup returns the group of the queue whose duplicates a publish reports, or "". That is the queue with the
-// topic's name. For a repeat, another one stands in, so that the caller gets the name of the record that runs there.
+// dedupGroup returns the group of the queue whose duplicates a publish reports, or "". Normally that is the queue
+// named after the topic. A repeated publish falls back to another queue on the topic, so that the caller gets the
+// name of the job that runs there.
 func (s *Service) dedupGroup(topic string, messages []Message) string {
 	if inner(s).Deduplicates(Queue{Topic: topic, Group: topic}) {
 		return topic
@@ -37,8 +38,8 @@ func (s *Service) dedupGroup(topic string, messages []Message) string {
 	return ""
 }
 
-// findDuplicates marks the messages that are duplicates in the queue of p.dedupGroup. It
-// comes after the messages are committed, so that a publish that fails never wins an id.
+// findDuplicates marks the messages that are duplicates in the queue of p.dedupGroup. It runs after the messages
+// are committed, so that a failed publish never claims an id.
 func (p *publishing) findDuplicates(ctx context.Context) {
 	var stored []queue.Stored
 	var results []*Published

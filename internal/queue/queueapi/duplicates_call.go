@@ -14,11 +14,12 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// FindDuplicates tells a publisher of Kafka's protocol what Publish tells the others: which of its records are duplicates.
+// FindDuplicates reports which of a Kafka producer's records are duplicates. Other publishers get this information
+// from Publish.
 //
-// To look an id up is to claim it, and a claim for a record that does not exist would make a later job vanish. So the
-// caller names only positions, and the broker reads the ids and timestamps from the log. The caller learns nothing
-// of the records' contents, and needs no permission to read them.
+// Looking up an id also claims it, and a claim for a record that does not exist would cause a later job to be
+// dropped. So the caller supplies only positions, and the broker reads the ids and timestamps from the log. The
+// records' contents are not revealed, so the caller needs no permission to read them.
 func (s *Service) FindDuplicates(ctx context.Context, c Caller, ask queuewire.FindDuplicates) (found queuewire.FoundDuplicates, _ error) {
 	q := Queue{Topic: ask.Topic, Group: ask.Topic}
 	if len(ask.Records) > queuewire.MaxDuplicateChecks {
@@ -49,8 +50,8 @@ func (s *Service) FindDuplicates(ctx context.Context, c Caller, ask queuewire.Fi
 	return found, classify(err, Unavailable)
 }
 
-// anyQueueDeduplicates is for a topic whose queues all have other names. If one of them deduplicates, it would be a
-// guess to say that a record is no duplicate.
+// anyQueueDeduplicates reports whether any queue on a topic deduplicates. If one does, and no queue is named after
+// the topic, FindDuplicates cannot rule out that a record is a duplicate.
 func (s *Service) anyQueueDeduplicates(topic string) bool {
 	for q := range inner(s).Image().QueuesOfTopic(topic) {
 		if inner(s).Deduplicates(Queue{Topic: topic, Group: q.Group}) {
@@ -60,7 +61,8 @@ func (s *Service) anyQueueDeduplicates(topic string) bool {
 	return false
 }
 
-// firstsOf leaves the entry of a record nil if the log has no committed record at its position.
+// firstsOf returns, for each record, the position of the first record with the same id. An entry is nil if the log
+// has no committed record at the given position.
 func (v *callerView) firstsOf(ctx context.Context, t *cluster.Topic, records []queuewire.RecordPosition) ([]*queuewire.RecordPosition, error) {
 	left := slices.DeleteFunc(slices.Clone(records), func(p queuewire.RecordPosition) bool {
 		return p.Partition < 0 || int(p.Partition) >= len(t.Partitions) || p.Offset < 0
@@ -88,13 +90,13 @@ func (v *callerView) firstsOf(ctx context.Context, t *cluster.Topic, records []q
 	return firsts, nil
 }
 
-// duplicatesFetchBytes is how much one read of readStored takes. A single batch may exceed it.
+// duplicatesFetchBytes is the fetch size of readStored. A single batch may exceed it.
 const duplicatesFetchBytes = 256 << 10
 
-// readStored reads once, from the first of some sorted positions on. It returns the committed records at those
-// positions, and how many of the positions the read has covered, which is at least one.
+// readStored makes one fetch, starting at wanted[0]. wanted must be sorted. It returns the committed records at
+// the wanted positions, and how many positions the fetch has covered, which is at least one.
 func (v *callerView) readStored(ctx context.Context, t *cluster.Topic, wanted []queuewire.RecordPosition) (stored []queue.Stored, covered int, _ error) {
-	if err := v.awaitPublish(ctx, t.Name, 0); err != nil { // each read counts for the caller's quota of request time
+	if err := v.awaitPublish(ctx, t.Name, 0); err != nil { // each fetch counts against the caller's request-time quota
 		return nil, 0, err
 	}
 	from := wanted[0]

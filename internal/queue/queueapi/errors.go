@@ -12,39 +12,39 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// Kind says what a caller can do about an error. Gateways translate it. The texts are part of the
-// HTTP API.
+// Kind classifies an error by what the caller can do about it. Gateways translate it into their own errors. The
+// values are part of the HTTP API.
 type Kind string
 
 // The kinds.
 const (
-	Invalid         Kind = "invalid"         // the call is wrong
-	Unauthenticated Kind = "unauthenticated" // the login has failed
-	Denied          Kind = "denied"          // a right is missing
+	Invalid         Kind = "invalid"         // the request is invalid
+	Unauthenticated Kind = "unauthenticated" // authentication failed
+	Denied          Kind = "denied"          // a permission is missing
 	NotFound        Kind = "not_found"
 	Conflict        Kind = "conflict"     // the queue's state or configs do not allow the call
 	Outdated        Kind = "outdated"     // a definition has changed since it was read; only Define returns it
-	LeaseEnded      Kind = "lease_ended"  // the caller does not have the job any more
-	Finished        Kind = "finished"     // in place of LeaseEnded, for an Exact outcome: the job will not come again
-	RanTooLong      Kind = "ran_too_long" // the delivery has failed by the queue's longest running time
-	Cancelled       Kind = "cancelled"    // an operator has finished the job while the caller had it
+	LeaseEnded      Kind = "lease_ended"  // the caller no longer holds the job
+	Finished        Kind = "finished"     // replaces LeaseEnded for an Exact outcome if the job will not be redelivered
+	RanTooLong      Kind = "ran_too_long" // the delivery exceeded the queue's maximum running time
+	Cancelled       Kind = "cancelled"    // an operator cancelled the job while the caller held it
 	TooLarge        Kind = "too_large"
 	Throttled       Kind = "throttled"   // a quota or a limit is reached; nothing was done
-	Full            Kind = "queue_full"  // a queue of the topic has reached its length; the message is not stored
+	Full            Kind = "queue_full"  // a queue on the topic is at its length limit; the message is not stored
 	Unavailable     Kind = "unavailable" // repeat the call; a change may have been made already
 )
 
 // EndsWork reports whether the caller must stop working on the job of its receipt.
 func (k Kind) EndsWork() bool { return k == LeaseEnded || k == RanTooLong || k == Cancelled }
 
-// Error is why a call has failed.
+// Error describes a failed call.
 type Error struct {
 	Kind       Kind
-	Text       string        // says what to do
+	Text       string        // the message, including what to do
 	RetryAfter time.Duration // for Throttled; 0: not known
 	DiskFull   bool          // for Unavailable: a message is not stored because there is no space
 
-	Code   *kerr.Error     // of Kafka's protocol; nil: the Kind says all
+	Code   *kerr.Error     // the Kafka error code; may be nil
 	Cause  queuewire.Cause // may be empty
 	Others []Queue         // for NotFound: the queues with the same topic or group
 }
@@ -63,7 +63,7 @@ func noQueue(q Queue) error {
 	return refusal(kerr.GroupIDNotFound, "", "there is no %s; create it first", q)
 }
 
-// kinds has the errors of Kafka's protocol that say what is wrong with a call.
+// kinds maps Kafka error codes to kinds.
 var kinds = map[*kerr.Error]Kind{
 	kerr.SaslAuthenticationFailed: Unauthenticated,
 
@@ -92,7 +92,7 @@ func classify(err error, otherwise Kind) error {
 	return ErrorOf(err, otherwise)
 }
 
-// ErrorOf returns an error as an *Error. otherwise is its kind if no code of Kafka's protocol tells.
+// ErrorOf converts an error to an *Error. If the kind cannot be derived from err, it is set to otherwise.
 func ErrorOf(err error, otherwise Kind) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e

@@ -8,14 +8,14 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/hour"
 )
 
-// Hour is the figures of the last hour.
+// Hour holds the statistics of the last hour.
 type Hour struct {
 	Points []hour.Point
-	Silent []int32 // the nodes whose part is missing
+	Silent []int32 // the nodes that did not respond, whose data is missing
 }
 
-// LastHour returns the figures of a group, or with an empty name those of the cluster. The caller needs
-// the right to describe that group, or the cluster.
+// LastHour returns the statistics of a group, or of the cluster if group is empty. The caller needs permission to
+// describe that group or the cluster.
 func (s *Service) LastHour(ctx context.Context, c Caller, group string) (h Hour, err error) {
 	if err := s.begin(); err != nil {
 		return h, err
@@ -32,8 +32,9 @@ func (s *Service) LastHour(ctx context.Context, c Caller, group string) (h Hour,
 	return h, nil
 }
 
-// ActiveGroups returns the advice for the groups that have consumers, records that move, or a problem.
-// It has those that the caller may describe, by name. silent are the nodes whose groups are missing.
+// ActiveGroups returns the scaling advice, by group name, for the groups that have consumers, traffic or a
+// problem. It omits groups that the caller may not describe. silent lists the nodes that did not respond, whose
+// groups are missing.
 func (s *Service) ActiveGroups(ctx context.Context, c Caller) (visible map[string]*advice.Advice, silent []int32, _ error) {
 	if err := s.begin(); err != nil {
 		return nil, nil, err

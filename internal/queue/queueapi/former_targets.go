@@ -7,17 +7,17 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// Dead letters stay where they are when their queue gets another target. A definition lists the earlier topics, so
-// that these jobs are not taken for finished ones.
+// When a queue's dead-letter target changes, existing dead letters stay in the old topic. A definition lists the
+// old topics, so that those jobs are not mistaken for finished jobs.
 const (
-	formerTargetsPrefix = "queue/former-targets/" // and TOPIC/GROUP; the value has the topics, with spaces between them
+	formerTargetsPrefix = "queue/former-targets/" // followed by TOPIC/GROUP; the value is a space-separated list of topics
 	maxFormerTargets    = 16
 )
 
 func formerTargetsKey(q Queue) string { return formerTargetsPrefix + q.Topic + "/" + q.Group }
 
-// formerTargets returns the topics that have got a queue's dead letters earlier, and are still queues. The default one is
-// among them without a definition, because older releases and Kafka's requests for configs write none.
+// formerTargets returns a queue's earlier dead-letter topics that still have a queue. The default dead-letter
+// topic is always considered, because older releases and Kafka's config requests do not write the definition.
 func (s *Service) formerTargets(d Definitions, q Queue) []string {
 	stored, _ := d.Get(formerTargetsKey(q))
 	topics := strings.Fields(stored.Value)
@@ -27,8 +27,8 @@ func (s *Service) formerTargets(d Definitions, q Queue) []string {
 	return slices.DeleteFunc(topics, func(topic string) bool { return !d.Queue(Queue{Topic: topic, Group: topic}).Works() })
 }
 
-// noteFormerTarget adds the topic that the change takes from the queue.
-func (m *making) noteFormerTarget(e Entry) {
+// noteFormerTarget records the current dead-letter topic as a former target if the change replaces it.
+func (m *queuePlanner) noteFormerTarget(e Entry) {
 	was := strings.TrimSpace(m.has[setting.DeadLetters])
 	if was == m.wanted(setting.DeadLetters) || !e.Works() || m.Before.Topic(was) == nil {
 		return

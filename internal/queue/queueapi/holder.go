@@ -13,7 +13,7 @@ import (
 )
 
 type (
-	// Place is where a job is in its topic.
+	// Place is a job's partition and offset.
 	Place = lease.Place
 	// Settlement is a verdict about one job of a Holder.
 	Settlement = lease.Settlement
@@ -23,9 +23,9 @@ type (
 
 // Limits of a Holder.
 const (
-	HoldFor      = lease.HoldFor      // how long it has a job after it was taken or extended
-	MaxHeld      = lease.MaxHeld      // jobs that one round takes
-	MaxHeldBytes = lease.MaxHeldBytes // of these jobs, unless the first one is larger
+	HoldFor      = lease.HoldFor      // how long a job stays locked after it is taken or extended
+	MaxHeld      = lease.MaxHeld      // the maximum number of jobs that one round takes
+	MaxHeldBytes = lease.MaxHeldBytes // the maximum size of those jobs; the first job may exceed it
 )
 
 // Round is the result of Holder.Round.
@@ -35,14 +35,15 @@ type Round struct {
 	Refused error // why the caller may not take jobs: Denied or Throttled
 }
 
-// Holder takes jobs for a gateway whose clients have connections. The gateway extends the jobs for as
-// long as their clients live. Only one goroutine may use a Holder, and it calls Rest at the end.
+// Holder takes jobs for a gateway whose clients keep a connection, as with AMQP. The gateway extends the locks
+// while those clients are connected. A Holder is not safe for concurrent use. Call Rest when it is no longer
+// needed.
 type Holder struct {
 	s      *Service
 	entry  Entry
 	holder leaseHolder
-	again  chan struct{} // takes the place of Ready while the queue awaits its member
-	// waiting lasts from the first round that asks for jobs until one gets some, or the demand ends.
+	again  chan struct{} // a polling timer that Ready returns while awaitsMember is true
+	// waiting measures idle time, from the first round that asks for jobs until a round gets jobs or the demand ends.
 	waiting *register.Wait
 }
 
@@ -53,7 +54,7 @@ type leaseHolder interface {
 	Round(ctx context.Context, settlements []Settlement, d Demand) (lease.Round, error)
 }
 
-// NewHolder returns a Holder without jobs. It stays with this queue, and not with its name.
+// NewHolder returns a Holder without jobs. It is bound to this queue, and does not follow a later queue with the same name.
 func (s *Service) NewHolder(e Entry) *Holder {
 	return &Holder{s: s, entry: e, holder: inner(s).Leases.NewHolder(lease.Queue{Topic: e.Log, Group: e.Group})}
 }
@@ -67,7 +68,7 @@ func (h *Holder) Ready() <-chan struct{} {
 	return h.holder.Ready()
 }
 
-// Rest takes back Ready.
+// Rest cancels the wait that Ready has started.
 func (h *Holder) Rest() {
 	h.endWait(false)
 	h.holder.Rest()
@@ -84,9 +85,9 @@ func (h *Holder) endWait(empty bool) {
 	h.waiting = nil
 }
 
-// Round stores settlements, and then takes its share of the jobs for a caller. It makes one attempt,
-// and does not wait for jobs. The result counts also with an error. Settlements need no rights, because
-// a Holder has only jobs that it was allowed to take.
+// Round stores settlements, and then takes this node's share of the ready jobs. It makes one attempt, and does not
+// wait for jobs. The result is valid even if there is an error. Settlements need no permissions, because a Holder
+// has only jobs that it was allowed to take.
 func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, d Demand) (r Round, err error) {
 	s := h.s
 	if err := s.begin(); err != nil {
@@ -110,7 +111,7 @@ func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, 
 		h.endWait(false)
 	}
 	r.Round, err = h.holder.Round(ctx, settlements, d)
-	if len(r.Jobs) > 0 || d.Consumers == 0 { // without consumers, it asks only once
+	if len(r.Jobs) > 0 || d.Consumers == 0 { // a demand without consumers is a single poll
 		h.endWait(len(r.Jobs) == 0 && err == nil)
 	}
 	if errors.Is(err, kerr.GroupIDNotFound) {
@@ -135,11 +136,12 @@ func (h *Holder) Round(ctx context.Context, c Caller, settlements []Settlement, 
 	return r, classify(err, Unavailable)
 }
 
-// giveBack returns jobs that may be those of a later queue on the same topic.
+// giveBack releases jobs that were taken while the queue was being deleted, because they may belong to a newer
+// queue on the same topic.
 func (h *Holder) giveBack(ctx context.Context, jobs []Job) {
 	returns := make([]Settlement, len(jobs))
 	for i := range jobs {
 		returns[i] = Settlement{Place: Place{Partition: jobs[i].Partition, Offset: jobs[i].Offset}, Verdict: Return}
 	}
-	_, _ = h.holder.Round(ctx, returns, Demand{}) // otherwise their leases run out
+	_, _ = h.holder.Round(ctx, returns, Demand{}) // if this fails, the leases expire
 }

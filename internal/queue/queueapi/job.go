@@ -15,10 +15,10 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// These calls know what the leader of a job's partition knows. There a job whose dead letter is written is finished.
-// Package jobs adds the dead letters and the records.
+// The calls in this file use only the state on the partition's leader, where a job counts as finished once its
+// dead letter is written. Package jobs combines that state with the dead letters and the records.
 
-// JobStates returns what a queue does with some jobs of one partition.
+// JobStates returns the states of the jobs at the given offsets of one partition.
 func (s *Service) JobStates(ctx context.Context, c Caller, q Queue, partition int32, offsets ...int64) ([]queuewire.JobState, error) {
 	ctx, end, e, err := s.beginJob(ctx, c, q, partition, OpCount)
 	if err != nil {
@@ -29,10 +29,11 @@ func (s *Service) JobStates(ctx context.Context, c Caller, q Queue, partition in
 	return states, jobError(err, queuewire.JobName{Topic: q.Topic, Partition: partition, Offset: slices.Max(offsets)})
 }
 
-// maxOtherQueues is in how many other queues of its topic a job is looked up.
+// maxOtherQueues limits the number of other queues on a topic in which a job is looked up.
 const maxOtherQueues = 100
 
-// OtherStates leaves out the queues that the caller may not describe, that do not answer, or that are too many.
+// OtherStates returns a job's states in the topic's other queues. It omits queues that the caller may not
+// describe, that do not respond, or that exceed maxOtherQueues.
 func (v *callerView) OtherStates(ctx context.Context, name queuewire.JobName, group string) (states []queuewire.JobState, complete bool) {
 	s, c := v.s, v.c
 	ctx, end, _, err := s.beginJob(ctx, c, Queue{Topic: name.Topic, Group: group}, name.Partition, OpCount)
@@ -48,23 +49,23 @@ func (v *callerView) OtherStates(ctx context.Context, name queuewire.JobName, gr
 			entries = append(entries, e)
 		}
 	}
-	answers, questions := make([][]queuewire.JobState, len(entries)), make([]func(), len(entries))
+	answers, requests := make([][]queuewire.JobState, len(entries)), make([]func(), len(entries))
 	for i, e := range entries {
-		questions[i] = func() { answers[i], _ = s.jobStates(ctx, e, name.Partition, []int64{name.Offset}) } // a failure leaves it out
+		requests[i] = func() { answers[i], _ = s.jobStates(ctx, e, name.Partition, []int64{name.Offset}) } // a queue whose lookup fails is omitted
 	}
-	wait.Parallel(questions, askedTogether)
+	wait.Parallel(requests, maxParallelRequests)
 	states = slices.Concat(answers...)
 	return states, len(states) >= others
 }
 
-// ChangeJob cancels a job, or sets its time, if it waits. It returns the state afterwards. Its caller writes the audit log.
+// ChangeJob cancels or reschedules a job, and returns its new state. The calling code must write the audit log.
 func (s *Service) ChangeJob(ctx context.Context, c Caller, call *queuewire.JobCall) (state queuewire.JobState, changed bool, _ error) {
 	ctx, end, e, err := s.beginJob(ctx, c, call.Queue(), call.Name.Partition, OpDiscard, OpCount)
 	if err != nil {
 		return state, false, err
 	}
 	defer end()
-	if IsDelayQueue(e) && (call.Action == queuewire.RunJob || call.Action == queuewire.RescheduleJob) { // it would never expire
+	if IsDelayQueue(e) && (call.Action == queuewire.RunJob || call.Action == queuewire.RescheduleJob) { // such a queue delivers by expiry, and a rescheduled job never expires
 		return state, false, errorf(Conflict, "job %s waits in a delayed exchange, so its time cannot be changed; cancel it, and publish it again", call.Name)
 	}
 	req := peercall.ChangeJobRequest{
@@ -89,7 +90,7 @@ func (s *Service) ChangeJob(ctx context.Context, c Caller, call *queuewire.JobCa
 
 const notBegun = "its group has not begun to read its partition"
 
-// beginJob admits a call about jobs in one partition of a queue. After nil, the caller calls end.
+// beginJob starts and authorizes a call about jobs in one partition of a queue. If it succeeds, the caller must call end.
 func (s *Service) beginJob(ctx context.Context, c Caller, q Queue, partition int32, ops ...Operation) (_ context.Context, end func(), e Entry, err error) {
 	if ctx, end, err = s.beginChange(ctx, q); err != nil {
 		return nil, nil, e, err
@@ -153,11 +154,12 @@ func jobError(err error, name queuewire.JobName) error {
 	return classify(err, Unavailable)
 }
 
-// RestoreHistories needs no check of its own: a redrive calls it for the jobs that it was just allowed to bring back.
+// RestoreHistories gives redriven jobs their attempt histories back. It checks no permissions, because the redrive
+// has just been authorized.
 func (v *callerView) RestoreHistories(ctx context.Context, q Queue, partition int32, histories []queuewire.RedrivenHistory) error {
 	e := v.s.Definitions().Queue(q)
 	if !e.Works() {
-		return told(noQueue(q))
+		return asJobsFailure(noQueue(q))
 	}
-	return told(inner(v.s).RestoreHistories(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, histories))
+	return asJobsFailure(inner(v.s).RestoreHistories(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, histories))
 }

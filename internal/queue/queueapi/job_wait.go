@@ -16,13 +16,13 @@ import (
 // lookupBackoff has the pauses between the lookups of a job whose ending cannot be determined yet.
 var lookupBackoff = wait.Backoff{First: 20 * time.Millisecond, Max: time.Second}
 
-// endingLookupWithin keeps a lookup from prolonging a wait by much during an outage.
-const endingLookupWithin = 6 * time.Second
+// endingLookupTimeout keeps a lookup from prolonging a wait by much during an outage.
+const endingLookupTimeout = 6 * time.Second
 
 // AwaitJob returns a job as soon as it has ended. If the wait is over first, or endWait is closed, the job has no Ending.
 // It then has its current state if the action is ShowJob, and otherwise perhaps only its name.
 //
-// A waiting caller holds no turn. Many waits can end at once, so their lookups have turns of their own.
+// A caller holds no turn (see Turn) while it waits. Many waits can end at once, so their lookups use a separate pool of turns.
 func (s *Service) AwaitJob(ctx context.Context, c Caller, call queuewire.JobCall, endWait <-chan struct{}) (*queuewire.Job, error) {
 	if call.WaitMillis < 0 || call.WaitMillis > MaxWait.Milliseconds() {
 		return nil, errorf(Invalid, "one call waits for a job from 0s to %v; repeat the call to wait longer", MaxWait)
@@ -43,17 +43,17 @@ func (s *Service) AwaitJob(ctx context.Context, c Caller, call queuewire.JobCall
 	switch {
 	case job != nil || err != nil:
 		return job, err
-	case call.Action == queuewire.ShowJob, call.Identity != "" && call.WaitMillis > 0: // the name may be another job's
+	case call.Action == queuewire.ShowJob, call.Identity != "" && call.WaitMillis > 0: // the name may now belong to a different job
 		return s.lookUpEnding(ctx, c, &call)
 	}
 	return &queuewire.Job{Name: call.Name, JobState: queuewire.JobState{Group: call.Group, State: queuewire.Unknown}}, nil
 }
 
-// awaitEnding returns nil if the wait is over. It checks the job at least once.
+// awaitEnding returns the job once it has ended, or nil if the wait is over first. It checks the job at least once.
 func (s *Service) awaitEnding(ctx context.Context, c Caller, call *queuewire.JobCall, endWait <-chan struct{}) (*queuewire.Job, error) {
 	parking, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // cancel ends it
+	go func() { // the deferred cancel ends this goroutine
 		select {
 		case <-endWait:
 			cancel()
@@ -81,14 +81,14 @@ func (s *Service) awaitEnding(ctx context.Context, c Caller, call *queuewire.Job
 	}
 }
 
-// lookUpEnding leaves out the job's states in other queues, which a waiting client does not need.
+// lookUpEnding looks up how a job has ended. It omits the job's states in other queues, which a waiting client does not need.
 func (s *Service) lookUpEnding(ctx context.Context, c Caller, call *queuewire.JobCall) (*queuewire.Job, error) {
 	ctx, end, err := s.turnIn(ctx, s.endings, c, call.Name.Topic)
 	if err != nil {
 		return nil, err
 	}
 	defer end()
-	ctx, cancel := context.WithTimeout(ctx, endingLookupWithin)
+	ctx, cancel := context.WithTimeout(ctx, endingLookupTimeout)
 	defer cancel()
 	job, err := jobs.LookUpEnding(ctx, s.Cluster(ctx, c), call.Name, call.Group)
 	if err == nil {

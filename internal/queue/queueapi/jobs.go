@@ -15,11 +15,11 @@ import (
 )
 
 type (
-	// Take is what a caller asks for.
+	// Take is a request for jobs.
 	Take = lease.Take
 	// Job is a record that a caller has taken.
 	Job = lease.Job
-	// Outcome is what became of a job.
+	// Outcome is what a worker reports about a job.
 	Outcome = lease.Outcome
 	// Verdict is the kind of an Outcome.
 	Verdict = share.Verdict
@@ -27,7 +27,7 @@ type (
 	Counts = queuewire.Counts
 )
 
-// The verdicts, and the Time of a Release that makes the job ready at once.
+// The verdicts. NoDelay, as the Time of a Release, makes the job ready at once.
 const (
 	Ack              = share.Ack
 	Release          = share.Release
@@ -51,7 +51,7 @@ const (
 	NoDelay          = lease.NoDelay
 )
 
-// StayVisible is a visibility time-out of 0 s, for a Take or as the Time of an Extend. The job is
+// StayVisible is a visibility timeout of 0 s, for a Take or as the Time of an Extend. The job is
 // ready again at once, and its delivery counts.
 const StayVisible = -time.Millisecond
 
@@ -61,7 +61,7 @@ const (
 	MaxWait       = 30 * time.Second
 	MaxVisibility = queuewire.MaxLock
 	MaxDelay      = queuewire.MaxDelay
-	// MaxWaiting is how many long polls a node has at a time.
+	// MaxWaiting limits the concurrent long polls on a node.
 	MaxWaiting = 16_000
 )
 
@@ -89,8 +89,8 @@ func checkTake(take Take) error {
 	return nil
 }
 
-// Take leases jobs. It returns none if the wait is over, or if the node stops. If ctx ends, no job
-// stays with the caller. A gateway that cannot pass the jobs on calls GiveBack.
+// Take leases jobs. It returns no jobs if the wait times out or the node is stopping. If ctx ends, no job remains
+// leased to the caller. A gateway that cannot deliver the jobs to its client must call GiveBack.
 func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job, error) {
 	if err := checkTake(take); err != nil {
 		return nil, err
@@ -130,11 +130,11 @@ func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job
 	case len(jobs) == 0:
 		return nil, classify(err, Unavailable)
 	}
-	if err := s.gate.Allow(c, queue.OpTake, q.Topic, q.Group); err != nil { // it was taken away during the wait
+	if err := s.gate.Allow(c, queue.OpTake, q.Topic, q.Group); err != nil { // the permission was revoked during the wait
 		s.settleAll(ctx, from, jobs, Outcome{Verdict: Return})
 		return nil, classify(err, Denied)
 	}
-	if s.Definitions().Queue(q).ReceiptID() != from.ID { // the jobs are of a later queue, which would refuse these receipts
+	if s.Definitions().Queue(q).ReceiptID() != from.ID { // the queue was recreated, and the new queue would refuse these receipts
 		s.settleAll(ctx, from, jobs, Outcome{Verdict: Return})
 		return nil, nil
 	}
@@ -149,18 +149,19 @@ func (s *Service) Take(ctx context.Context, c Caller, q Queue, take Take) ([]Job
 	return jobs, nil
 }
 
-// memberPause is how often a take asks whether a queue still awaits its member.
+// memberPause is the polling interval of a take while awaitsMember is true.
 const memberPause = time.Second
 
-// awaitsMember reports whether a queue that has no state is only empty: its group has joined in Kafka's way,
-// and begins with its first fetch.
+// awaitsMember reports whether a queue without delivery state should be treated as empty instead of missing. That
+// is the case if a Kafka consumer created the queue by joining, because the state is then created by the first
+// fetch.
 func awaitsMember(e Entry) bool {
 	_, known := e.Begins(0)
 	return e.Works() && e.Version != 0 && !known
 }
 
-// GiveBack returns jobs that have not reached their caller. Their deliveries do not count. If that
-// fails, their leases run out.
+// GiveBack releases jobs that could not be sent to the client. Their deliveries do not count as attempts. If the
+// release fails, their leases expire.
 func (s *Service) GiveBack(ctx context.Context, q Queue, jobs []Job) {
 	if t := inner(s).Image().Topic(q.Topic); t != nil && len(jobs) > 0 && s.begin() == nil {
 		defer s.calls.Done()
@@ -210,8 +211,8 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	return errs, nil
 }
 
-// Count returns exact counts of a queue's jobs, with all that was published or settled before the
-// call. Unlike Describe, it is cheap enough to be called often, and fails if it cannot be exact.
+// Count returns exact counts of a queue's jobs, including everything that was published or settled before the
+// call. Unlike Describe, it is cheap enough to call often, and fails if it cannot be exact.
 func (s *Service) Count(ctx context.Context, c Caller, q Queue) (Counts, error) {
 	if err := s.begin(); err != nil {
 		return Counts{}, err

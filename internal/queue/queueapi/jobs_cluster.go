@@ -21,17 +21,17 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// DecodedBytes is how much of one fetch a call that manages queues decompresses. It fetches the rest again if it needs it.
+// DecodedBytes limits how much of one fetch a management call decompresses. The call fetches the rest again if necessary.
 const DecodedBytes = 4 << 20
 
-// Cluster returns the cluster as a caller may see and change it, for use until ctx ends.
-// It takes no turn, so whoever calls it limits how many are in use. Most calls use withNode.
+// Cluster returns a view of the cluster with the caller's permissions, valid until ctx ends. It does not wait for
+// a turn, so the calling code must limit how many views are in use. Most calls use withNode, which does that.
 func (s *Service) Cluster(ctx context.Context, c Caller) jobs.Node {
 	return &callerView{s: s, c: c, decoder: s.Memory.NewDecoder(ctx, DecodedBytes)}
 }
 
-// callerView is a jobs.Node. It uses the metadata and the calls between nodes. Only records are read with
-// Kafka's Fetch in the caller's name, which brings rights, quotas and tiered storage.
+// callerView implements jobs.Node with the metadata and calls between nodes. It reads records with Kafka's Fetch
+// on behalf of the caller, so that permissions, quotas and tiered storage apply.
 type callerView struct {
 	s       *Service
 	c       Caller
@@ -52,8 +52,8 @@ func (v *callerView) MayListDeadLetters(topic string) bool {
 	return v.s.May(v.c, Need{OpRead, holder}) && v.s.May(v.c, Need{OpCount, holder})
 }
 
-// told returns an error as package jobs needs it: readable, and with a code.
-func told(err error) error {
+// asJobsFailure converts an error to the form that package jobs expects, with a readable message and a Kafka error code.
+func asJobsFailure(err error) error {
 	f := FailureOf(err)
 	switch {
 	case f == nil:
@@ -64,12 +64,12 @@ func told(err error) error {
 	return f
 }
 
-// plainCodes would add nothing to the texts that come with them.
+// plainCodes are the error codes that are left out of a message, because the message is clear without them.
 var plainCodes = []error{kerr.GroupIDNotFound, kerr.InvalidRequest, kerr.PolicyViolation, kerr.UnknownTopicOrPartition}
 
 var errQuota = queuewire.Fail(kerr.ThrottlingQuotaExceeded, "", "your quota is used up; try again later")
 
-// pace counts a question for the caller's quotas, and delays it as a request of Kafka's protocol would be.
+// pace charges one request to the caller's quotas, and throttles it like a Kafka request.
 func (v *callerView) pace(ctx context.Context) error {
 	if pause := v.s.gate.Charge(v.user(), OpCount, 0); pause > 0 && !wait.For(ctx, min(pause, time.Second)) {
 		return errQuota
@@ -84,7 +84,7 @@ func (v *callerView) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *job
 	s, f := v.s, &jobs.Facts{}
 	if q.Group != "" {
 		if f.Described, err = s.Describe(ctx, v.c, want.Describe(q)); err != nil {
-			return nil, told(err)
+			return nil, asJobsFailure(err)
 		}
 		rules := s.Config(q)
 		f.NoDeadLetters = rules.DeadLetterTopic == "" && rules.DeadLettersTo != setting.ToRouter
@@ -105,7 +105,7 @@ func (v *callerView) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *job
 	}
 	t, err := v.topic(ctx, q.Topic, want.Mark)
 	if err != nil {
-		return nil, told(err)
+		return nil, asJobsFailure(err)
 	}
 	f.TakesDeadLetters = want.Mark && catalog.TakesDeadLetters(t)
 	f.Log = &jobs.Log{Topic: t.Name, ID: t.ID, Partitions: make([]jobs.Extent, len(t.Partitions))}
@@ -116,7 +116,7 @@ func (v *callerView) Facts(ctx context.Context, q Queue, want jobs.Want) (_ *job
 	return f, nil
 }
 
-// hidesRoutes reports whether AMQP routes the dead letters of a queue to other topics than those that the caller was told.
+// hidesRoutes reports whether AMQP routes a queue's dead letters to any topic that is not in shown.
 func (v *callerView) hidesRoutes(q Queue, shown []string) bool {
 	routes := v.s.routedTo.Load()
 	return routes != nil && slices.ContainsFunc((*routes)(Itself(v.c.Listener), q), func(topic string) bool {
@@ -124,7 +124,8 @@ func (v *callerView) hidesRoutes(q Queue, shown []string) bool {
 	})
 }
 
-// topic returns a topic that the caller may describe, or whose configs it may describe.
+// topic returns a topic if the caller may describe it. If configs is set, it requires the permission to describe
+// the topic's configs instead.
 func (v *callerView) topic(ctx context.Context, name string, configs bool) (*cluster.Topic, error) {
 	need := Need{OpDescribe, Queue{Topic: name}}
 	if configs {
@@ -144,15 +145,15 @@ func (v *callerView) topic(ctx context.Context, name string, configs bool) (*clu
 func (v *callerView) measure(ctx context.Context, f *jobs.Facts, want jobs.Want) {
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	patience := leaderPatience
+	maxWait := leaderTimeout
 	if want.Partial {
-		patience = queue.ElectionWait
+		maxWait = queue.ElectionWait
 	}
-	electing, stop := context.WithTimeout(ctx, patience)
+	electing, stop := context.WithTimeout(ctx, maxWait)
 	defer stop()
-	questions := make([]func(), len(f.Log.Partitions))
-	for i := range questions {
-		questions[i] = func() {
+	requests := make([]func(), len(f.Log.Partitions))
+	for i := range requests {
+		requests[i] = func() {
 			var err error
 			if i < len(f.Partitions) && f.Partitions[i].Failure != nil {
 				err = f.Partitions[i].Failure
@@ -160,11 +161,11 @@ func (v *callerView) measure(ctx context.Context, f *jobs.Facts, want jobs.Want)
 				err = v.measurePartition(ctx, f.Log, int32(i), want)
 			}
 			if err != nil {
-				f.Log.Partitions[i] = jobs.Extent{Err: fmt.Errorf("topic %q, partition %d: %w", f.Log.Topic, i, told(err))}
+				f.Log.Partitions[i] = jobs.Extent{Err: fmt.Errorf("topic %q, partition %d: %w", f.Log.Topic, i, asJobsFailure(err))}
 			}
 		}
 	}
-	wait.Parallel(questions, askedTogether)
+	wait.Parallel(requests, maxParallelRequests)
 }
 
 func (v *callerView) measurePartition(ctx context.Context, log *jobs.Log, number int32, want jobs.Want) error {
@@ -174,7 +175,7 @@ func (v *callerView) measurePartition(ctx context.Context, log *jobs.Log, number
 	if err == nil && want.Time != nil {
 		p.AtTime, _, err = inner(v.s).Offset(ctx, log.ID, number, queuewire.Position{Kind: queuewire.AtTime, N: *want.Time})
 	}
-	if err == nil && want.Committed { // only a fetch tells that, and this offset needs no right to read
+	if err == nil && want.Committed { // only a fetch returns the last stable offset; the caller needs no read permission to learn it
 		var fetched jobs.Fetched
 		fetched, err = v.fetch(ctx, Itself(v.c.Listener), jobs.Fetch{Log: log, Partition: number, Offset: end, Bytes: 1, Committed: true})
 		p.End = min(end, fetched.Stable)
@@ -191,7 +192,7 @@ func (v *callerView) Runs(ctx context.Context, q Queue, of queuewire.RunsOf) ([]
 	}
 	d, err := v.s.Describe(ctx, v.c, queuewire.Describe{Queue: q, Details: queuewire.Details{Counts: true}, Runs: &of})
 	if err != nil {
-		return nil, told(err)
+		return nil, asJobsFailure(err)
 	}
 	return jobs.RunsIn(&d, of)
 }
@@ -213,10 +214,11 @@ func (v *callerView) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, erro
 	case errors.As(err, new(*kerr.Error)) || errors.As(err, new(*jobs.UndecodableError)):
 		return fetched, jobs.Explained(fmt.Sprintf("%s: %s", f, jobs.ProtocolText(err, "")), err)
 	}
-	return fetched, fmt.Errorf("%s: %w", f, told(err))
+	return fetched, fmt.Errorf("%s: %w", f, asJobsFailure(err))
 }
 
-// storageFailure has the leader read the record itself, because the answer to a fetch has no text.
+// storageFailure returns the cause of a storage error. It makes the leader read the record again, because a Fetch
+// response has no error message.
 func (v *callerView) storageFailure(ctx context.Context, f jobs.Fetch) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -226,19 +228,20 @@ func (v *callerView) storageFailure(ctx context.Context, f jobs.Fetch) string {
 	return "its disk or tiered storage fails; the cluster's status says why"
 }
 
-// How long a question waits for a partition to get a leader, and how often a read tries meanwhile.
+// How long a request waits for a partition to get a leader, and the pause between a read's retries.
 const (
-	leaderPatience = 5 * time.Second
-	leaderPause    = 100 * time.Millisecond
+	leaderTimeout = 5 * time.Second
+	leaderPause   = 100 * time.Millisecond
 )
 
-// fetch follows the leader if that moves. While a quota is used up or tiered storage downloads, it waits until ctx ends.
+// fetch reads records, and retries if leadership moves. While the caller is throttled or tiered storage is
+// downloading, it waits until ctx ends.
 func (v *callerView) fetch(ctx context.Context, c Caller, f jobs.Fetch) (fetched jobs.Fetched, _ error) {
 	req := f.Request()
 	req.Version = fetchVersion
 	var leaderless time.Duration
 	for {
-		attempt, cancel := context.WithTimeout(ctx, fetchAnswerWithin)
+		attempt, cancel := context.WithTimeout(ctx, fetchResponseTimeout)
 		resp, err := v.s.fetchAtLeader(attempt, c, req)
 		cancel()
 		pause, moved := leaderPause, err != nil
@@ -258,40 +261,41 @@ func (v *callerView) fetch(ctx context.Context, c Caller, f jobs.Fetch) (fetched
 		} else if moved {
 			leaderless += pause
 		}
-		if leaderless > leaderPatience || !wait.For(ctx, pause) {
+		if leaderless > leaderTimeout || !wait.For(ctx, pause) {
 			return fetched, err
 		}
 	}
 }
 
-// movedErrors are the answers of a node that does not lead a partition, or does not know that yet.
+// movedErrors are returned by a node that does not lead a partition, or does not yet know that it does.
 var movedErrors = []error{kerr.NotLeaderForPartition, kerr.LeaderNotAvailable, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition}
 
 func (v *callerView) Change(ctx context.Context, q Queue, spans []jobs.Span, how jobs.How) ([]queuewire.SpanResult, error) {
 	if err := v.pace(ctx); err != nil {
 		return nil, err
 	}
-	// These are the rights of Kafka's request. The gate checks whose dead letters the records are.
+	// Require the same permissions as the Kafka request. The gate checks which queue the dead letters belong to.
 	if err := v.s.Allow(v.c, Need{queue.OpBegin, q}); err != nil || len(spans) == 0 {
-		return nil, told(err)
+		return nil, asJobsFailure(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	from, err := v.s.working(ctx, q)
+	from, err := v.s.resolveQueue(ctx, q)
 	if err != nil {
-		return nil, told(err)
+		return nil, asJobsFailure(err)
 	}
 	if err := v.checkBegun(ctx, q, from.Topic, spans); err != nil {
-		return nil, told(err)
+		return nil, asJobsFailure(err)
 	}
 	each := v.s.gate.ChangeRecords(ctx, v.c, q.Group, from.Topic, how.Of(q.Topic, spans))
 	for i := range each {
-		each[i].Err = told(each[i].Err)
+		each[i].Err = asJobsFailure(each[i].Err)
 	}
 	return each, nil
 }
 
-// checkBegun refuses a change in a partition that the group has not begun to read. Its leader would do nothing, and not say so.
+// checkBegun refuses a change in a partition that the group has not started to read, because the leader would
+// silently ignore it.
 func (v *callerView) checkBegun(ctx context.Context, q Queue, t *cluster.Topic, spans []jobs.Span) error {
 	e, checked := v.s.Definitions().Queue(q), map[int32]bool{}
 	for _, span := range spans {
@@ -309,7 +313,7 @@ func (v *callerView) checkBegun(ctx context.Context, q Queue, t *cluster.Topic, 
 	return nil
 }
 
-// Publish takes what a producer of Kafka's protocol may publish, also headers that Service.Publish refuses.
+// Publish accepts everything that a Kafka producer may publish, including headers that Service.Publish refuses.
 func (v *callerView) Publish(ctx context.Context, to *jobs.Log, records []*kgo.Record) []error {
 	p := publishing{
 		queues: inner(v.s), copies: v.s.Memory.copies, topic: inner(v.s).Image().TopicByID(to.ID), redriven: records[0].Timestamp.UnixMilli(),
@@ -326,13 +330,13 @@ func (v *callerView) Publish(ctx context.Context, to *jobs.Log, records []*kgo.R
 		err = refusal(kerr.UnknownTopicID, "", "topic %q was deleted", to.Topic)
 	}
 	if err != nil {
-		return slices.Repeat([]error{told(err)}, len(records))
+		return slices.Repeat([]error{asJobsFailure(err)}, len(records))
 	}
 	var sends []func()
 	for number, places := range byPartition {
 		sends = append(sends, func() { p.sendAll(ctx, number, places) })
 	}
-	wait.Parallel(sends, askedTogether)
+	wait.Parallel(sends, maxParallelRequests)
 	each := make([]error, len(records))
 	for i, result := range p.results {
 		switch {
@@ -341,13 +345,13 @@ func (v *callerView) Publish(ctx context.Context, to *jobs.Log, records []*kgo.R
 		case ErrorOf(result.Err, Unavailable).Kind == Full:
 			each[i] = queuewire.Fail(kerr.PolicyViolation, "", "%v", result.Err)
 		default:
-			each[i] = fmt.Errorf("publish jobs anew: %w", told(result.Err))
+			each[i] = fmt.Errorf("publish jobs anew: %w", asJobsFailure(result.Err))
 		}
 	}
 	return each
 }
 
-// awaitPublish checks the right to publish, and waits for the caller's quota as a producer would.
+// awaitPublish checks the permission to publish, and waits for the caller's quota as a producer would.
 func (v *callerView) awaitPublish(ctx context.Context, topic string, bytes int) error {
 	for {
 		_, err := v.s.Enter(v.c, topic, bytes)

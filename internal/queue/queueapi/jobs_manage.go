@@ -17,17 +17,18 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// These calls check a caller's rights, wait for a turn, and leave the rules to package jobs.
+// The calls in this file check the caller's permissions, wait for a turn, and delegate to package jobs.
 
 const (
-	// maxManaging is how many calls that manage queues run at a time. Those of one user about one topic get less than half.
+	// maxManaging limits the concurrent management calls. One user's calls for one topic can use less than half of these slots.
 	maxManaging = 24
-	// ManageWithin is how long such a call may take, with that wait.
+	// ManageWithin is the timeout of a management call, including its wait for a turn.
 	ManageWithin = 30 * time.Second
 )
 
-// Turn admits a call that manages queues, when few enough others run. Users and topics have fair shares, so that slow
-// calls about one topic wait only for each other. The topic may be empty. After nil, the caller calls end.
+// Turn waits for one of the node's slots for management calls. The slots are shared fairly among users and topics,
+// so slow calls for one topic delay only each other. topic may be empty. If Turn succeeds, the caller must call
+// end.
 func (s *Service) Turn(ctx context.Context, c Caller, topic string) (_ context.Context, end func(), _ error) {
 	return s.turnIn(ctx, s.managing, c, topic)
 }
@@ -51,7 +52,7 @@ func (s *Service) turnIn(ctx context.Context, turns *budget.Fair, c Caller, topi
 	return ctx, end, nil
 }
 
-// withNode calls do in a turn.
+// withNode waits for a turn, and calls do with the caller's view of the cluster.
 func (s *Service) withNode(ctx context.Context, c Caller, q Queue, do func(context.Context, jobs.Node) error) error {
 	if err := checkNames(q); err != nil {
 		return err
@@ -83,23 +84,23 @@ func jobsError(err error, otherwise Kind) error {
 	return e
 }
 
-// readBytes is the room of a call that reads records, until the size of its answer is known: for a fetch, and
-// the records that it has found.
+// readBytes is the memory that a call reserves for one fetch and the records that it finds, until the size of its
+// response is known.
 const readBytes = 2 << 20
 
-// RoomToRead waits until the node has memory for a call that searches or reads the records of a topic. A caller
-// without the right to read gets no room, and no error: the call itself says what is wrong.
+// RoomToRead reserves memory for a call that searches or reads a topic's records. If the caller may not read the
+// topic, it returns nil and no error, and leaves it to that call to report the denial.
 func (s *Service) RoomToRead(ctx context.Context, c Caller, topic, filter string) (*budget.Claim, error) {
 	if !s.May(c, Need{OpRead, Queue{Topic: topic}}) {
 		return nil, nil
 	}
-	if strings.Contains(filter, "/") { // it may have regular expressions
+	if strings.Contains(filter, "/") { // the filter may contain regular expressions
 		return s.RoomToAnswer(ctx, c, readBytes+pattern.MaxBytes)
 	}
 	return s.RoomToAnswer(ctx, c, readBytes)
 }
 
-// Peek returns the oldest jobs that are in one of the states, and takes none. The notes say what is left out.
+// Peek returns the oldest jobs that are in one of the states, without locking them. The notes explain any omissions.
 func (s *Service) Peek(ctx context.Context, c Caller, q Queue, states []string, most int) (found []queuewire.Job, notes []string, err error) {
 	if err := CheckBatch(most, "jobs"); err != nil {
 		return nil, nil, err
@@ -132,7 +133,7 @@ func (s *Service) FindJobs(ctx context.Context, c Caller, find queuewire.FindJob
 	return found, err
 }
 
-// allowOn checks the names of a queue, and then the caller's rights to it.
+// allowOn validates a queue's names, and checks that the caller may perform ops on it.
 func (s *Service) allowOn(c Caller, q Queue, ops ...Operation) error {
 	err := checkNames(q)
 	for i := 0; err == nil && i < len(ops); i++ {
@@ -141,7 +142,8 @@ func (s *Service) allowOn(c Caller, q Queue, ops ...Operation) error {
 	return err
 }
 
-// discard calls do with the steps through a queue's dead letters. The caller of a gateway always needs the right to delete the group.
+// discard calls do with a Stepper that changes a queue's jobs in bulk. Callers that use a gateway always need
+// permission to delete the group.
 func (s *Service) discard(ctx context.Context, c Caller, q Queue, do func(context.Context, jobs.Stepper) error) error {
 	if err := s.allowOn(c, q, OpDiscard); err != nil {
 		return err
@@ -149,7 +151,7 @@ func (s *Service) discard(ctx context.Context, c Caller, q Queue, do func(contex
 	return s.withNode(ctx, c, q, func(ctx context.Context, cluster jobs.Node) error { return do(ctx, jobs.StepsOf(cluster, 0)) })
 }
 
-// PurgeDeadLetters gives up the dead letters of a queue.
+// PurgeDeadLetters discards the dead letters of a queue.
 func (s *Service) PurgeDeadLetters(ctx context.Context, c Caller, q Queue) (purged queuewire.Purged, err error) {
 	err = s.discard(ctx, c, q, func(ctx context.Context, step jobs.Stepper) (err error) {
 		purged, err = steps.PurgeDead(ctx, step, q, false)
@@ -158,10 +160,10 @@ func (s *Service) PurgeDeadLetters(ctx context.Context, c Caller, q Queue) (purg
 	return purged, err
 }
 
-// MaxRedrive is how many dead letters one call of Redrive brings back.
+// MaxRedrive limits the number of dead letters in one call of Redrive.
 const MaxRedrive = 10_000
 
-// Redrive gives the jobs of dead letters back to their queue.
+// Redrive moves dead-lettered jobs back to their queue.
 func (s *Service) Redrive(ctx context.Context, c Caller, r jobs.Redrive) (result *jobs.Redriven, err error) {
 	if r.Most < 1 || r.Most > MaxRedrive {
 		return nil, errorf(Invalid, "one call redrives 1 to %d dead letters, not %d; repeat it until it is complete", MaxRedrive, r.Most)
@@ -233,14 +235,15 @@ func (s *Service) onJob(ctx context.Context, c Caller, call *queuewire.JobCall) 
 	return job, err
 }
 
-// changeWaiting needs no turn, because the job's leader decides and changes it in one step.
+// changeWaiting cancels or reschedules a job. It needs no turn, because the partition's leader checks and changes
+// the job in one step.
 func (s *Service) changeWaiting(ctx context.Context, c Caller, call *queuewire.JobCall) (*jobs.Job, error) {
 	state, changed, err := s.ChangeJob(ctx, c, call)
 	job := &jobs.Job{Name: call.Name, JobState: state, Unsure: errors.ErrUnsupported}
 	if err != nil || changed {
 		return job, err
 	}
-	// The answer is a refusal in any case. If the job is dead, it can say what to do.
+	// The call fails in any case. Look for a dead letter only so that the error can suggest what to do.
 	if state.State == queuewire.Finished && s.May(c, Need{OpRead, call.Queue()}) {
 		found, err := s.lookUp(ctx, c, call.Name, call.Group)
 		if err == nil && (found.State == queuewire.Dead || found.State == queuewire.Finished) {
@@ -258,8 +261,8 @@ func (s *Service) lookUp(ctx context.Context, c Caller, name queuewire.JobName, 
 	return job, err
 }
 
-// Schedules shows or changes schedules. To see one, the caller must be allowed to describe its topic, and to change
-// it, to publish there. A description tells a dead last job from a finished one.
+// Schedules shows or changes schedules. Viewing a schedule requires permission to describe its topic, and changing
+// it requires permission to publish there. A description also checks whether the last job became a dead letter.
 func (s *Service) Schedules(ctx context.Context, c Caller, call queuewire.ScheduleCall) (queuewire.Schedules, error) {
 	result, err := s.callSchedules(ctx, c, call)
 	if err != nil || call.Action != queuewire.DescribeSchedule {
@@ -281,8 +284,8 @@ func (s *Service) Schedules(ctx context.Context, c Caller, call queuewire.Schedu
 	return result, nil
 }
 
-// answerInTurn answers a call that reads records, when the node has memory for it. The command line and the library need the
-// right to delete a group only if the cluster's settings say so.
+// answerInTurn serves a call that reads records, once it has memory and a turn. Unlike a gateway's callers, the
+// command line and the library need permission to delete the group only if the cluster's settings require it.
 func (s *Service) answerInTurn(ctx context.Context, c Caller, call *queuewire.Call, a *queuewire.Answer) error {
 	var q Queue
 	filter := ""

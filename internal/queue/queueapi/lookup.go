@@ -13,31 +13,31 @@ import (
 )
 
 type (
-	// Entry is a queue as it was at one moment.
+	// Entry is a snapshot of a queue's metadata.
 	Entry = catalog.Entry
-	// Name is what another protocol calls a queue.
+	// Name is a queue's name in a gateway's protocol.
 	Name = catalog.Name
 )
 
 // Queue returns a queue, or the zero Entry.
 func (d Definitions) Queue(q Queue) Entry { return catalog.LookUp(d.image, q) }
 
-// Named returns the queue with a name if it works, or else the zero Entry.
+// Named returns the queue with the given name, or the zero Entry if the queue or its topic does not exist.
 func (d Definitions) Named(n Name) Entry { return catalog.LookUpName(d.image, n) }
 
 // Free returns the topic and the group for a new queue with a name.
 func (d Definitions) Free(n Name) Queue { return n.Free(d.image) }
 
-// NameOf returns the name that has this topic, which need not exist.
+// NameOf returns the Name that maps to a topic. The topic need not exist.
 func (d Definitions) NameOf(topic string) (Name, bool) { return catalog.NameOf(d.image, topic) }
 
-// Queues walks the queues from one on, by topic and then by group.
+// Queues yields the queues ordered by topic and group, starting at first.
 func (d Definitions) Queues(first Queue) iter.Seq[Entry] { return catalog.From(d.image, first) }
 
 // NumQueues returns how many queues have an entry.
 func (d Definitions) NumQueues() int { return d.image.NumQueues() }
 
-// Current returns the present version of a queue that works, or else the zero Entry.
+// Current returns this snapshot's version of e, or the zero Entry if the queue or its topic has been deleted or recreated.
 func (d Definitions) Current(e Entry) Entry {
 	if now := d.Queue(e.Key()); now.Works() && now.ID == e.ID && now.Log.ID == e.Log.ID {
 		return now
@@ -45,10 +45,10 @@ func (d Definitions) Current(e Entry) Entry {
 	return Entry{}
 }
 
-// WithTarget walks the queues whose dead letters go to a name.
+// WithTarget yields the queues whose dead-letter target is name.
 func (d Definitions) WithTarget(name string) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
-		if !d.image.QueuesComplete() { // only entries have an index
+		if !d.image.QueuesComplete() { // the index misses old queues that have no entry yet
 			d.Queues(Queue{})(func(e Entry) bool { return e.DeadLetterTarget() != name || yield(e) })
 			return
 		}
@@ -56,7 +56,7 @@ func (d Definitions) WithTarget(name string) iter.Seq[Entry] {
 	}
 }
 
-// GoneSince returns the entries that worked earlier, and have since been deleted or have lost their topic.
+// GoneSince returns the queues that have been deleted, or have lost their topic, since the snapshot earlier.
 func (d Definitions) GoneSince(earlier Definitions) (gone []Entry) {
 	for was, is := range d.image.QueuesChangedSince(earlier.image) {
 		if e := catalog.Of(earlier.image, was); is == nil && e.Works() {
@@ -73,8 +73,8 @@ func (d Definitions) GoneSince(earlier Definitions) (gone []Entry) {
 	return gone
 }
 
-// CatchUpWith is CatchUp for a gateway that has not found a name. After it, Definitions also has the queue
-// of a group that has just joined in Kafka's way.
+// CatchUpWith is CatchUp for a gateway that has failed to find a name. Afterwards, Definitions also includes a
+// queue that a Kafka consumer has just created by joining its group.
 func (s *Service) CatchUpWith(ctx context.Context, n Name) error {
 	q, hasGroup := n.WithGroup()
 	if !hasGroup || checkNames(q) != nil {
@@ -84,7 +84,7 @@ func (s *Service) CatchUpWith(ctx context.Context, n Name) error {
 	return classify(err, Unavailable)
 }
 
-// Find returns a queue as it is now on all nodes, if the caller may describe it. It may be without its topic.
+// Find looks up a queue in up-to-date metadata, if the caller may describe it. The queue's topic may have been deleted.
 func (s *Service) Find(ctx context.Context, c Caller, q Queue) (Entry, error) {
 	if err := checkNames(q); err != nil {
 		return Entry{}, err
@@ -99,7 +99,7 @@ func (s *Service) Find(ctx context.Context, c Caller, q Queue) (Entry, error) {
 	return e, classify(err, Unavailable)
 }
 
-// missing is noQueue with the queues that the caller may have meant.
+// missing returns the error of noQueue, with suggestions for queues that the caller may have meant.
 func (s *Service) missing(c Caller, image *cluster.Image, q Queue) error {
 	const mostShown = 10
 	err := ErrorOf(noQueue(q), NotFound)
@@ -115,8 +115,9 @@ func (s *Service) missing(c Caller, image *cluster.Image, q Queue) error {
 	return err
 }
 
-// working returns a queue for a call about its jobs. It waits for other nodes only if this one knows none.
-func (s *Service) working(ctx context.Context, q Queue) (lease.Queue, error) {
+// resolveQueue resolves a queue for a call about its jobs. It asks other nodes only if the queue or its topic is
+// missing from the local metadata.
+func (s *Service) resolveQueue(ctx context.Context, q Queue) (lease.Queue, error) {
 	e := s.Definitions().Queue(q)
 	if !e.Works() {
 		var err error

@@ -12,27 +12,28 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/lease"
 )
 
-// Memory is the budget of bytes for the messages that pass a node's gateways (gateways.max.bytes).
-// Each stage of a message has a fixed part. A caller waits only for a later stage than those that it
-// holds, so somebody can always go on.
+// Memory is the memory budget for the messages that pass through a node's gateways (gateways.max.bytes). Each
+// processing stage has a fixed part of it. To prevent deadlocks, a caller may wait only for a later stage than
+// those in which it holds memory.
 type Memory struct {
 	Bodies      *budget.Uploads // bodies of HTTP requests, until they are answered
-	LargestBody int64           // the limit for one of them, so that its decoded form and its copies fit the budget too
-	Unfinished  *budget.Growing // messages of AMQP that are incomplete or not committed
-	Outboxes    int64           // the limit for messages of AMQP that wait for their queues; the gateway counts them
-	Decoded     *Stage          // decoded JSON, and the envelopes of SNS
+	LargestBody int64           // the size limit of one body, so that its decoded form and its copies fit the budget too
+	Unfinished  *budget.Growing // AMQP messages that are incomplete or not committed
+	Outboxes    int64           // the limit for AMQP messages that wait for their queues; the gateway counts them
+	Decoded     *Stage          // decoded JSON, and SNS envelopes
 	copies      *Stage          // record batches, until they are committed
 
-	// What leaves the node has 1.5 times as much on top. Its holders wait for clients and endpoints, and for no stage.
-	Pushes     *budget.Fair   // jobs whose requests are open, by queue
-	takes      *budget.Budget // jobs on their way to the pushes
+	// Outgoing data has an additional budget, 1.5 times as large. Its holders wait only for clients and endpoints,
+	// never for a stage.
+	Pushes     *budget.Fair   // jobs whose push requests are in flight, by queue
+	takes      *budget.Budget // jobs that are being taken for pushes
 	pages      *budget.Fair   // pages of streams, by user and topic
-	Answers    *budget.Fair   // searches, lists and large takes, until their answers are written
-	keptJobs   *budget.Budget // jobs that wait for room in Answers
-	Deliveries *budget.Fair   // messages for consumers of AMQP, until they are written; by queue
-	Leaving    int64          // the limit for these, together with exclusive queues and direct replies of AMQP
+	Answers    *budget.Fair   // searches, lists and large takes, until their responses are written
+	keptJobs   *budget.Budget // jobs that wait for memory in Answers
+	Deliveries *budget.Fair   // messages for AMQP consumers, until they are written; by queue
+	Leaving    int64          // the limit for all outgoing data, including AMQP exclusive queues and direct replies
 
-	largeBatches *budget.Budget // one turn: see Decoder
+	largeBatches *budget.Budget // a single slot; see Decoder
 
 	ReaderWaits atomic.Int64 // how often a message has waited for a slow reader
 	OutboxWaits atomic.Int64 // how often a message has waited for the outboxes
@@ -63,26 +64,29 @@ func NewMemory(bytes int64) *Memory {
 
 // Used returns how many bytes are taken, without the outboxes, exclusive queues and direct replies.
 func (m *Memory) Used() int64 {
-	return m.Bodies.Used() + m.Unfinished.Used() + m.Decoded.used() + m.copies.used() + m.usedToLeave()
+	return m.Bodies.Used() + m.Unfinished.Used() + m.Decoded.used() + m.copies.used() + m.outgoingBytes()
 }
 
-func (m *Memory) usedToLeave() int64 {
+func (m *Memory) outgoingBytes() int64 {
 	return m.Pushes.Used() + m.takes.Used() + m.pages.Used() + m.Answers.Used() + m.keptJobs.Used() + m.Deliveries.Used()
 }
 
-// Readers returns the budget for exclusive queues and direct replies of AMQP: what the others leave. The gateway counts it.
-func (m *Memory) Readers() int64 { return max(m.Leaving-m.usedToLeave(), m.Leaving/12) }
+// Readers returns the budget for AMQP exclusive queues and direct replies, which is the unused part of Leaving.
+// The gateway tracks its use.
+func (m *Memory) Readers() int64 { return max(m.Leaving-m.outgoingBytes(), m.Leaving/12) }
 
-// turnWithin is how long a take keeps its turn. One that lasts longer waits for a silent leader, and must not stop the others.
-const turnWithin = 250 * time.Millisecond
+// maxTakeTurn is the longest that a take keeps its reservation. A slower take is waiting for an unresponsive
+// leader, and must not block other takes.
+const maxTakeTurn = 250 * time.Millisecond
 
-// TakeTurn is a Take.Turn for pushes. One record can make jobs for thousands of queues at the same moment.
+// TakeTurn is the Take.Turn of pushes. It limits concurrent takes, because one record can become a job in
+// thousands of queues at once.
 func (m *Memory) TakeTurn(ctx context.Context) (end func(), _ error) {
 	bytes, ok := m.takes.Acquire(lease.MaxBytes, ctx.Done())
 	if !ok {
 		return nil, ctx.Err()
 	}
-	timer := time.AfterFunc(turnWithin, func() { m.takes.Release(bytes) })
+	timer := time.AfterFunc(maxTakeTurn, func() { m.takes.Release(bytes) })
 	return func() {
 		if timer.Stop() {
 			m.takes.Release(bytes)
@@ -102,14 +106,14 @@ func (m *Memory) Shortages() map[string]func() int64 {
 
 // Stage is a part of Memory for which callers wait in line.
 type Stage struct {
-	small, large *budget.Budget // small callers have a reserve, so that they do not wait behind large ones
-	// One topic gets only a third of large, because it keeps its room for seconds if its leader fails.
+	small, large *budget.Budget // small requests have their own budget, so that they do not wait behind large ones
+	// byTopic limits each topic to a third of large, because a topic whose leader fails holds its memory for seconds.
 	byTopic [64]*budget.Budget
 	seed    maphash.Seed
 }
 
-// smallRoom is the most that a caller takes from the reserve.
-const smallRoom = 128 << 10
+// maxSmallReservation is the largest request that may use Stage.small.
+const maxSmallReservation = 128 << 10
 
 func newStage(bytes int64) *Stage {
 	s := &Stage{small: budget.New(bytes / 8), large: budget.New(bytes - bytes/8), seed: maphash.MakeSeed()}
@@ -129,7 +133,7 @@ func (s *Stage) waits() int64 {
 	return n
 }
 
-// Room is what a caller has taken from a Stage. The zero value is empty.
+// Room is memory reserved from a Stage. The zero value is empty.
 type Room struct {
 	stage, topic     *budget.Budget
 	ofStage, ofTopic int64
@@ -137,10 +141,10 @@ type Room struct {
 
 var errNoMemory = &Error{Kind: Unavailable, Text: "the call has ended while it waited for memory (gateways.max.bytes); try again"}
 
-// Take waits for room for a topic's messages, until ctx ends. A caller that needs more than the stage
-// has passes alone. The caller must hold no other room of this stage.
+// Take reserves memory for a topic's messages, and waits for it until ctx ends. A request that is larger than the
+// whole stage is admitted alone. The caller must hold no other reservation in this stage.
 func (s *Stage) Take(ctx context.Context, topic string, bytes int) (Room, error) {
-	if bytes <= smallRoom {
+	if bytes <= maxSmallReservation {
 		if n, ok := s.small.TryAcquire(int64(bytes)); ok {
 			return Room{stage: s.small, ofStage: n}, nil
 		}
@@ -157,18 +161,19 @@ func (s *Stage) Take(ctx context.Context, topic string, bytes int) (Room, error)
 	return r, nil
 }
 
-// Release gives the room back, and empties r.
+// Release frees the reservation, and resets r.
 func (r *Room) Release() {
 	r.stage.Release(r.ofStage)
 	r.topic.Release(r.ofTopic)
 	*r = Room{}
 }
 
-// JSONCost is how many times its size any JSON takes when it is decoded into maps. Seven bytes make a map.
+// JSONCost is the worst-case memory of JSON that is decoded into maps, as a multiple of its size. Seven bytes of
+// input are enough to allocate a map.
 const JSONCost = 64
 
-// Parked is bytes that wait on the disk.
+// Parked is data that has been moved to disk temporarily.
 type Parked = queue.Parked
 
-// Park moves bytes out of memory. It returns nil if the disk cannot take them.
+// Park moves b to disk. It returns nil if the data cannot be written.
 func (s *Service) Park(b []byte) *Parked { return inner(s).Park(b) }

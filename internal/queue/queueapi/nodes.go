@@ -10,20 +10,20 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 
-// These are for a gateway that keeps something in the memory of one node, or has routes of its own.
+// The calls in this file are for gateways that keep state in one node's memory, or that route messages themselves.
 
 type (
 	// Router decides which queues get a dead letter.
 	Router = deadletter.Router
-	// Routes is the answer of a Router.
+	// Routes is the result of a Router.
 	Routes = deadletter.Routes
-	// Handover is the part of Routes for queues that are no topics.
+	// Handover is the part of Routes for queues that are not backed by a topic.
 	Handover = sharehub.Pass
 )
 
-// SetRouter sets the router for the dead letters of this node's partitions. routedTo returns the topics to which
-// it may send those of a queue, as far as the caller may know. boundElsewhere returns the topics that get other
-// messages by their bindings, which are no dead letters of that queue.
+// SetRouter sets the router for the dead letters of this node's partitions. routedTo returns the topics to which a
+// queue's dead letters may be routed, limited to those that the caller may see. boundElsewhere returns the topics
+// whose bindings also bring them messages other than that queue's dead letters.
 func (s *Service) SetRouter(r Router, routedTo func(Caller, Queue) []string, boundElsewhere func(Queue) []string) {
 	s.boundElsewhere.Store(&boundElsewhere)
 	inner(s).DeadLetters.SetRouter(r)
@@ -33,31 +33,31 @@ func (s *Service) SetRouter(r Router, routedTo func(Caller, Queue) []string, bou
 // DelayHost is the virtual host of the queues that keep messages until they are due, and then pass them to the Router.
 const DelayHost = catalog.DelayHost
 
-// IsDelayQueue reports whether a queue works, and is one of these.
+// IsDelayQueue reports whether e is a queue in DelayHost whose topic exists.
 func IsDelayQueue(e Entry) bool { return queue.IsDelayQueue(e) }
 
-// SetKeepsPlace names the queues in which a job keeps its place, however often it fails. keeps must not block.
+// SetKeepsPlace sets the function that selects the queues in which a failing job never moves to the back. keeps must not block.
 func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { inner(s).SetKeepsPlace(keeps) }
 
-// RoutedByBroker returns the Pass for messages that no caller publishes, such as dead letters. Whoever
-// made their route needed the rights.
+// RoutedByBroker returns the Pass for messages that the broker itself publishes, such as dead letters. Permissions
+// were checked when their route was defined.
 func (s *Service) RoutedByBroker() Pass { return Pass{s} }
 
-// Alive reports whether a node is heard from.
+// Alive reports whether a node is reachable.
 func (s *Service) Alive(node int32) bool { return inner(s).Alive(node) }
 
-// HasLeader reports whether a node that is heard from leads a partition of a queue that works.
+// HasLeader reports whether a partition of a queue has a reachable leader. The queue must have a topic.
 func (s *Service) HasLeader(e Entry, partition int32) bool {
 	return inner(s).HasLeader(e.Log.ID, partition)
 }
 
-// Leader returns the node that leads a partition of a queue that works, or a negative number.
+// Leader returns the node that leads a partition of a queue, or a negative number. The queue must have a topic.
 func (s *Service) Leader(e Entry, partition int32) int32 { return inner(s).Leader(e.Log.ID, partition) }
 
-// OtherNodes returns the other nodes that are heard from, in ascending order.
+// OtherNodes returns the other reachable nodes, in ascending order.
 func (s *Service) OtherNodes() []int32 { return inner(s).OtherNodes() }
 
-// NumNodes returns how many nodes the cluster has, heard from or not.
+// NumNodes returns how many nodes the cluster has, including unreachable ones.
 func (s *Service) NumNodes() int { return len(inner(s).Image().Nodes()) }
 
 // HasNode reports whether a node belongs to the cluster.
@@ -76,7 +76,7 @@ func (s *Service) AnswerConsoles(answer func(request []byte) ([]byte, error)) {
 	inner(s).AnswerConsoles(answer)
 }
 
-// AskConsoles returns the answers of the other nodes' consoles that come before ctx ends.
+// AskConsoles sends a request to the other nodes' consoles, and returns the responses that arrive before ctx ends.
 func (s *Service) AskConsoles(ctx context.Context, request []byte) [][]byte {
 	return inner(s).AskConsoles(ctx, request)
 }

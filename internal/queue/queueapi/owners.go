@@ -14,11 +14,11 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// SubscriptionPrefix begins the keys of the subscriptions of SNS.
+// SubscriptionPrefix is the key prefix of SNS subscriptions.
 const SubscriptionPrefix = queue.SubscriptionPrefix
 
-// Charged returns changes that count for a caller's share of the room for definitions. A user who may alter the
-// cluster has no share, and may use the reserve. Define and Declare call it themselves.
+// Charged marks changes as counting against the caller's quota for definitions. A user who may alter the cluster
+// has no such quota, and may use the reserved capacity. Define and Declare call Charged themselves.
 func (s *Service) Charged(c Caller, changes ...Change) []Change {
 	if len(changes) == 0 || s.May(c, Need{Op: OpAlterCluster}) {
 		return changes
@@ -37,30 +37,31 @@ func (s *Service) RunAs(c Caller) *cluster.RunAs {
 	return inner(s).Image().RunAs(c.Principal, c.Address.Addr())
 }
 
-// Stopped returns why the work of a definition may not go on for its owner, or nil.
+// Stopped returns an error if the push, subscription or schedule with this key may no longer run on behalf of its owner.
 func (s *Service) Stopped(d Definitions, key string) error {
 	return classify(inner(s).Stopped(d.image, key), Denied)
 }
 
-// Revives reports whether a caller becomes the owner by declaring work again. That holds only for stopped work of a user
-// with its name. If it held for anybody, the next run of a file would undo the deletion of a user.
+// Revives reports whether declaring stopped work again makes the caller its owner. That requires the caller to
+// have the previous owner's name. Otherwise anybody who applied a file again would restart the work of a deleted
+// user.
 func (s *Service) Revives(d Definitions, c Caller, key string) bool {
 	stored, _ := d.Get(key)
 	return s.Stopped(d, key) != nil && stored.RunAs.Principal == c.Principal.String()
 }
 
-// AdmitWork returns the error of Stopped, or else for how long the owner's quota is used up.
+// AdmitWork returns the error of Stopped, or else how long the work must pause because of its owner's quota.
 func (s *Service) AdmitWork(key string) (pause time.Duration, _ error) {
 	pause, err := inner(s).AdmitWork(key, 0)
 	return pause, classify(err, Denied)
 }
 
-// ChargeWork counts a job for the quota of the user who owns a definition.
+// ChargeWork charges a job to the quota of the user who owns a definition.
 func (s *Service) ChargeWork(key string, j *Job) {
 	inner(s).ChargeWork(key, sizeOf(j.Key, j.Value, j.Headers))
 }
 
-// OwnerText names the owner of work, for people. It is empty if there is none.
+// OwnerText formats an owner for display. It returns "" for nil.
 func OwnerText(r *cluster.RunAs) string {
 	switch {
 	case r == nil:
@@ -71,7 +72,7 @@ func OwnerText(r *cluster.RunAs) string {
 	return r.Principal
 }
 
-// OwnerChange returns how to report a new owner. The texts are equal only if the owners are.
+// OwnerChange formats the old and the new owner for display. The texts are equal only if the owners are.
 func OwnerChange(before, after *cluster.RunAs) (was, is string) {
 	was, is = OwnerText(before), OwnerText(after)
 	if was == is && before != nil && after != nil && before.Host != after.Host {
@@ -80,8 +81,8 @@ func OwnerChange(before, after *cluster.RunAs) (was, is string) {
 	return was, is
 }
 
-// wouldStop returns the work that a change of users and ACLs would stop. A caller who may make such changes sees all
-// of it, because it could grant itself every right.
+// wouldStop lists the background work that a change of users and ACLs would stop. The list is not filtered,
+// because a caller who may make such changes could grant itself any permission.
 func (s *Service) wouldStop(ctx context.Context, c Caller, change *queuewire.RightsChange) (stops queuewire.Stopping, _ error) {
 	if err := s.Allow(c, Need{Op: OpAlterCluster}); err != nil {
 		return stops, err
@@ -108,7 +109,7 @@ func (s *Service) wouldStop(ctx context.Context, c Caller, change *queuewire.Rig
 	return stops, nil
 }
 
-// countWithoutOwner counts the work that was set before it could have an owner.
+// countWithoutOwner counts the pushes, schedules and HTTP subscriptions that were defined before owners were recorded.
 func countWithoutOwner(defs Definitions) (n int) {
 	for _, prefix := range []string{queue.PushPrefix, cluster.SchedulePrefix, SubscriptionPrefix} {
 		for _, d := range defs.Prefix(prefix) {
@@ -132,7 +133,7 @@ func rulesAfter(image *cluster.Image, change *queuewire.RightsChange) *acl.Image
 	var filters []acl.Filter
 	for _, r := range change.Removed {
 		rule := ruleOf(r)
-		filters = append(filters, acl.Filter{ // a filter knows the spellings of a host
+		filters = append(filters, acl.Filter{ // unlike a comparison, a filter matches all spellings of a host
 			Type: rule.Type, Pattern: rule.Pattern, Name: &r.Name, Principal: &r.Principal, Host: &r.Host, Operation: rule.Operation, Permission: rule.Permission,
 		})
 	}
@@ -151,7 +152,7 @@ func rulesAfter(image *cluster.Image, change *queuewire.RightsChange) *acl.Image
 }
 
 func ruleOf(r queuewire.Rule) acl.Rule {
-	who, _ := principal.Parse(r.Principal) // no valid rule has the zero value
+	who, _ := principal.Parse(r.Principal) // an error gives the zero principal, which no valid rule has
 	return acl.Rule{
 		Type: acl.ResourceType(r.Type), Pattern: acl.PatternType(r.Pattern), Name: r.Name, Principal: who, Host: r.Host,
 		Operation: acl.Operation(r.Operation), Permission: acl.Permission(r.Permission),

@@ -30,23 +30,23 @@ type Message struct {
 	Key, Value []byte // nil: null
 	Headers    []Header
 	Delay      time.Duration  // before a queue delivers it
-	Priority   uint8          // 0 leaves it to the headers
-	TTL        *time.Duration // how long it may wait in a queue; nil: as the queue says
-	ID         []byte         // by which a queue finds duplicates; nil leaves it to the headers
+	Priority   uint8          // if 0, a priority in Headers applies
+	TTL        *time.Duration // how long it may wait in a queue; nil uses the queue's setting
+	ID         []byte         // the deduplication id; if nil, an id in Headers applies
 	Partition  *int32         // nil: the key decides, as with Kafka's producers
 	Repeated   bool           // an earlier request may have stored it, and [Service.CheckRepeat] has allowed this one
 }
 
-// Published is where a message is stored, or why it is not.
+// Published is the result of publishing one message: its position, or an error.
 type Published struct {
 	Partition int32
 	Offset    int64
-	Warning   string // the message is stored, but a queue will not treat it as asked
+	Warning   string // set if the message is stored, but a queue ignores one of its options
 	Err       error
-	// Duplicate says that the queue with the topic's name makes no job of the message. Partition and
-	// Offset are then those of the first message with its id.
+	// Duplicate is set if the queue named after the topic drops the message as a duplicate. Partition and Offset then
+	// refer to the first message with the same id.
 	Duplicate bool
-	// Identity is that of the stored message. Its IDHash is set only for a duplicate.
+	// Identity identifies the stored message. Its IDHash is set only for a duplicate.
 	Identity queuewire.Identity
 }
 
@@ -68,7 +68,7 @@ func (s *Service) Publish(ctx context.Context, c Caller, topic string, messages 
 	return pass.Forward(ctx, topic, messages)
 }
 
-// PublishTo is Publish for one queue. A message that the queue has not got before its deletion is [NotFound].
+// PublishTo is Publish for one queue. It returns [NotFound] if the queue was deleted before the messages reached it.
 func (s *Service) PublishTo(ctx context.Context, c Caller, e Entry, messages []Message) ([]Published, error) {
 	pass, err := s.enterWith(c, e.Topic, messages)
 	if err != nil {
@@ -92,11 +92,11 @@ func checkTopicName(topic string) error {
 	return checkNames(Queue{Topic: topic, Group: topic})
 }
 
-// Pass says that a caller was allowed to publish to a source of routes. The zero value is not valid.
+// Pass is proof that a caller was authorized to publish to an exchange or a topic. The zero value is not valid.
 type Pass struct{ s *Service }
 
-// Enter checks that a caller may publish to an exchange or a topic of SNS, and counts the bytes for
-// its quota. source is the topic of that [Name]. It need not exist.
+// Enter checks that a caller may publish to an AMQP exchange or an SNS topic, and charges bytes to its quota.
+// source is the topic name that the [Name] maps to. That topic need not exist.
 func (s *Service) Enter(c Caller, source string, bytes int) (Pass, error) {
 	if err := s.charge(c, queue.OpPublish, Queue{Topic: source, Group: source}, bytes); err != nil {
 		return Pass{}, err
@@ -104,8 +104,8 @@ func (s *Service) Enter(c Caller, source string, bytes int) (Pass, error) {
 	return Pass{s}, nil
 }
 
-// Forward is Publish along a route, for any number of messages. The publisher needs no right to the topic:
-// whoever made the route needed it.
+// Forward publishes any number of messages to the target of a route. The publisher needs no permission on that
+// topic, because the route's creator was authorized for it.
 func (pass Pass) Forward(ctx context.Context, topic string, messages []Message) ([]Published, error) {
 	t, err := pass.s.topicOf(ctx, topic)
 	if err != nil {
@@ -126,7 +126,7 @@ func (pass Pass) ForwardTo(ctx context.Context, e Entry, messages []Message) ([]
 	return results, nil
 }
 
-// Append is Forward to this topic, and to no later one of its name.
+// Append is like Forward, but never writes to a newer topic with the same name as t.
 func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Message) ([]Published, error) {
 	s, topic := pass.s, t.Name
 	if err := checkTopicName(topic); err != nil {
@@ -138,13 +138,13 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 	defer s.calls.Done()
 	p := publishing{queues: inner(s), copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
 	p.dedupGroup = s.dedupGroup(topic, messages)
-	byPartition := p.place(s.anyPartition(t))
+	byPartition := p.assignPartitions(s.anyPartition(t))
 	var wg sync.WaitGroup
-	for number, places := range byPartition {
+	for number, indexes := range byPartition {
 		if len(byPartition) == 1 {
-			p.sendAll(ctx, number, places)
+			p.sendAll(ctx, number, indexes)
 		} else {
-			wg.Go(func() { p.sendAll(ctx, number, places) })
+			wg.Go(func() { p.sendAll(ctx, number, indexes) })
 		}
 	}
 	wg.Wait()
@@ -154,8 +154,9 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 	return p.results, nil
 }
 
-// AwaitLeader waits as Publish does while no partition of a topic has a leader. Call it before you take
-// room of [Memory] that other queues need. A missing topic is no error.
+// AwaitLeader waits, as Publish would, while no partition of a topic has a leader. Call it before reserving
+// [Memory], so that the wait does not hold memory that other queues need. It returns nil if the topic does not
+// exist.
 func (s *Service) AwaitLeader(ctx context.Context, topic string) error {
 	t := s.Definitions().Topic(topic)
 	if t == nil {
@@ -179,21 +180,21 @@ func (s *Service) anyPartition(t *cluster.Topic) (number int32) {
 	return number
 }
 
-// publishing is one call of Publish. A place is an index of messages and of results.
+// publishing holds the state of one call of Publish. messages and results have the same indexes.
 type publishing struct {
 	queues     *queue.Service
 	copies     *Stage
 	topic      *cluster.Topic
 	messages   []Message
 	results    []Published
-	dedupGroup string // of the queue that reports duplicates; "": none does
-	// redriven is the timestamp of copies that a redrive publishes, or 0. Large ones are compressed, because the
-	// topic may have taken their originals only so.
+	dedupGroup string // the group of the queue that reports duplicates, or ""
+	// redriven is the timestamp of the copies that a redrive publishes, or 0. Large copies are compressed, because
+	// their originals may have fitted the topic's size limit only when compressed.
 	redriven int64
 }
 
-// place returns the places of the valid messages by partition.
-func (p *publishing) place(withoutKey int32) map[int32][]int {
+// assignPartitions returns the indexes of the valid messages by partition, and sets an error in the results of the others.
+func (p *publishing) assignPartitions(withoutKey int32) map[int32][]int {
 	byPartition, partitions := map[int32][]int{}, len(p.topic.Partitions)
 	expected := len(p.messages)/max(partitions, 1) + 1
 	for i := range p.messages {
@@ -213,18 +214,19 @@ func (p *publishing) place(withoutKey int32) map[int32][]int {
 		default:
 			p.results[i].Err = p.checkRetention(m)
 			if p.results[i].Err == nil {
-				places := byPartition[number]
-				if places == nil {
-					places = make([]int, 0, expected)
+				indexes := byPartition[number]
+				if indexes == nil {
+					indexes = make([]int, 0, expected)
 				}
-				byPartition[number] = append(places, i)
+				byPartition[number] = append(indexes, i)
 			}
 		}
 	}
 	return byPartition
 }
 
-// checkRetention refuses a message that would be deleted before it is due. SQS and AMQP could not pass a warning on.
+// checkRetention refuses a message that retention would delete before it is due. A warning would not do, because
+// SQS and AMQP cannot return one.
 func (p *publishing) checkRetention(m *Message) error {
 	delay := cmp.Or(m.Delay, sharehub.DelayOf(m.Headers, p.queues.WallClock().Now()))
 	if delay == 0 {
@@ -263,21 +265,21 @@ func (m *Message) checkTTL() error {
 // batchBytes is the size up to which messages share a record batch.
 const batchBytes = 512 << 10
 
-// sendAll sends the messages of one partition, one batch after the other. If the partition fails, the
-// later ones are not sent, so that they do not pass a message that is sent again.
-func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
-	for alone := 0; len(places) > 0; alone-- {
+// sendAll sends the messages of one partition, one batch at a time. If the partition fails, the remaining messages
+// are not sent, so that they cannot overtake a message that the client retries.
+func (p *publishing) sendAll(ctx context.Context, number int32, indexes []int) {
+	for alone := 0; len(indexes) > 0; alone-- {
 		n := 1
-		for bytes := p.size(places[0]); alone <= 0 && n < len(places); n++ {
-			if bytes += p.size(places[n]); bytes > batchBytes {
+		for bytes := p.size(indexes[0]); alone <= 0 && n < len(indexes); n++ {
+			if bytes += p.size(indexes[n]); bytes > batchBytes {
 				break
 			}
 		}
-		stored, err := p.send(ctx, number, places[:n])
+		stored, err := p.send(ctx, number, indexes[:n])
 		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
 		full := errors.Is(err, kerr.PolicyViolation)
 		if (ofMessage || full) && n > 1 {
-			alone = n + 1 // find out which of them the topic refuses
+			alone = n + 1 // send them one by one, to find out which of them the topic refuses
 			continue
 		}
 		if full {
@@ -289,24 +291,24 @@ func (p *publishing) sendAll(ctx context.Context, number int32, places []int) {
 			err = &Error{Kind: Unavailable, Text: text, DiskFull: true}
 		}
 		if err != nil && !ofMessage {
-			n = len(places)
+			n = len(indexes)
 		}
-		for i, place := range places[:n] {
-			p.results[place] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable), Identity: p.results[place].Identity}
-			p.results[place].Warning = warningOf(stored.Ignored & p.messages[place].asks())
+		for i, index := range indexes[:n] {
+			p.results[index] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable), Identity: p.results[index].Identity}
+			p.results[index].Warning = warningOf(stored.Ignored & p.messages[index].usedOptions())
 		}
-		places = places[n:]
+		indexes = indexes[n:]
 	}
 }
 
-func (p *publishing) size(place int) int {
-	return sizeOf(p.messages[place].Key, p.messages[place].Value, p.messages[place].Headers)
+func (p *publishing) size(index int) int {
+	return sizeOf(p.messages[index].Key, p.messages[index].Value, p.messages[index].Headers)
 }
 
 // delayHeader holds a record back for that many milliseconds after its timestamp.
 const delayHeader = "fanfold.deliver.after"
 
-// warnings name no group, because a publisher may have no right to know it.
+// warnings do not mention the group's name, because the publisher may not be allowed to see it.
 var warnings = []struct {
 	header queue.Headers
 	text   string
@@ -317,7 +319,7 @@ var warnings = []struct {
 	{queue.IDHeader, "a group of this topic ignores the id, and delivers duplicates too; set its config fanfold.dedup.window.ms"},
 }
 
-// warningOf names all headers that are ignored.
+// warningOf joins the warnings for all ignored headers.
 func warningOf(ignored queue.Headers) string {
 	var texts []string
 	for _, w := range warnings {
@@ -328,8 +330,8 @@ func warningOf(ignored queue.Headers) string {
 	return strings.Join(texts, "; also, ")
 }
 
-// asks returns what the message asks of a queue, perhaps in headers that the caller has set.
-func (m *Message) asks() (all queue.Headers) {
+// usedOptions returns the job options that the message uses, in its fields or in its headers.
+func (m *Message) usedOptions() (all queue.Headers) {
 	has := func(name string) bool {
 		return slices.ContainsFunc(m.Headers, func(h Header) bool { return string(h.Key) == name })
 	}
@@ -349,19 +351,20 @@ func (m *Message) asks() (all queue.Headers) {
 }
 
 var builders = sync.Pool{New: func() any {
-	b, _ := record.NewBuilder(record.None, 0) // only a level can be wrong
+	b, _ := record.NewBuilder(record.None, 0) // it fails only for an invalid compression level
 	return b
 }}
 
-// copiesOfBatch is how often a batch is in memory: in the builder, built, as a request, and at its partition.
+// copiesOfBatch is how many copies of a batch are in memory: in the builder, as its result, in the request, and at
+// the partition.
 const copiesOfBatch = 4
 
-func (p *publishing) send(ctx context.Context, number int32, places []int) (none queue.Published, err error) {
+func (p *publishing) send(ctx context.Context, number int32, indexes []int) (none queue.Published, err error) {
 	bytes := record.HeaderBytes
-	for _, place := range places {
-		bytes += p.size(place) + 2*len(p.messages[place].Headers) // each has two lengths
+	for _, index := range indexes {
+		bytes += p.size(index) + 2*len(p.messages[index].Headers) // each header has two length fields
 	}
-	if err := p.queues.AwaitLeader(ctx, p.topic.ID, number); err != nil { // without room that other queues need
+	if err := p.queues.AwaitLeader(ctx, p.topic.ID, number); err != nil { // wait before reserving memory that other queues need
 		return none, err
 	}
 	memory, err := p.copies.Take(ctx, p.topic.Name, copiesOfBatch*bytes)
@@ -375,7 +378,7 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 	}
 	b, pooled := builders.Get().(*record.Builder), true
 	if p.redriven != 0 && bytes > batchBytes {
-		b, _ = record.NewBuilder(record.Snappy, 0) // only a level can be wrong
+		b, _ = record.NewBuilder(record.Snappy, 0) // it fails only for an invalid compression level
 		pooled = false
 	}
 	b.Reset()
@@ -383,9 +386,9 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 	if p.redriven != 0 {
 		now, asked = p.redriven, queue.OriginHeader
 	}
-	for _, place := range places {
-		m := &p.messages[place]
-		asked |= m.asks()
+	for _, index := range indexes {
+		m := &p.messages[index]
+		asked |= m.usedOptions()
 		headers := m.Headers
 		if m.Delay > 0 {
 			headers = append(slices.Clip(headers), Header{Key: []byte(delayHeader), Value: strconv.AppendInt(nil, m.Delay.Milliseconds(), 10)})
@@ -396,7 +399,7 @@ func (p *publishing) send(ctx context.Context, number int32, places []int) (none
 		if m.TTL != nil {
 			headers = append(slices.Clip(headers), Header{Key: []byte(queuewire.HeaderTTL), Value: strconv.AppendInt(nil, m.TTL.Milliseconds(), 10)})
 		}
-		p.results[place].Identity.PublishedMillis = now
+		p.results[index].Identity.PublishedMillis = now
 		b.Append(now, m.Key, m.Value, m.withID(headers))
 	}
 	batch, err := b.Build(make([]byte, 0, b.Bytes()))

@@ -13,7 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Purge gives up the jobs that no worker has. The caller of a gateway always needs the right to delete the group.
+// Purge discards the jobs that no worker holds. Callers that use a gateway always need permission to delete the group.
 func (s *Service) Purge(ctx context.Context, c Caller, q Queue) (queuewire.Purged, error) {
 	return s.purge(ctx, c, queuewire.Purge{Queue: q}, Need{OpDiscard, q})
 }
@@ -30,13 +30,13 @@ func (s *Service) purge(ctx context.Context, c Caller, p queuewire.Purge, needs 
 	if err := s.Allow(c, needs...); err != nil {
 		return none, err
 	}
-	q, err := s.working(ctx, p.Queue)
+	q, err := s.resolveQueue(ctx, p.Queue)
 	if err != nil && s.Definitions().Queue(p.Queue).Queue == nil && ErrorOf(err, Unavailable).Kind == NotFound {
 		return none, s.missing(c, inner(s).Image(), p.Queue)
 	} else if err != nil {
 		return none, err
 	}
-	// The count also has the leaders read ahead, so that they know which records are duplicates or have expired.
+	// Counting also makes the leaders read ahead, so that they know which records are duplicates or have expired.
 	n, err := inner(s).Leases.Count(ctx, q)
 	before := queuewire.Purged{Jobs: n.Ready + n.Delayed + n.Blocked, Locked: n.Locked}
 	if err != nil || p.DryRun {
@@ -64,17 +64,16 @@ func sumPurged(each []queuewire.Purged, before queuewire.Purged) (sum queuewire.
 	return sum
 }
 
-// eachPartition calls do for all partitions of a queue side by side, and returns the first error.
+// eachPartition calls do concurrently for all partitions of a queue, and returns the first error.
 func eachPartition(q lease.Queue, do func(share.Key) error) error {
 	keys := make([]share.Key, len(q.Topic.Partitions))
 	for i := range keys {
 		keys[i] = share.Key{Group: q.Group, Topic: q.Topic.ID, Partition: int32(i)}
 	}
-	return cmp.Or(wait.Each(keys, askedTogether, do)...)
+	return cmp.Or(wait.Each(keys, maxParallelRequests, do)...)
 }
 
-// Clear is a purge as SQS has it: it also gives up the jobs that workers have, and the queue forgets
-// the ids of all.
+// Clear purges a queue as SQS does. Unlike Purge, it also discards the jobs that workers hold, and the deduplication ids.
 func (s *Service) Clear(ctx context.Context, c Caller, q Queue) error {
 	if err := s.begin(); err != nil {
 		return err

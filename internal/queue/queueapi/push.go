@@ -24,13 +24,14 @@ const (
 	// DefaultPushTimeout is how long a push may take, unless its queue says otherwise.
 	DefaultPushTimeout = 5 * time.Minute
 	maxPushTimeout     = time.Hour
-	// oldSecretFor is how long requests are also signed with the secret before.
+	// oldSecretFor is how long after a rotation requests are also signed with the previous secret.
 	oldSecretFor = 24 * time.Hour
-	// A secret of Standard Webhooks is this prefix, and 24 to 64 bytes in Base64.
+	// A Standard Webhooks secret is this prefix, followed by 24 to 64 bytes in Base64.
 	secretPrefix = "whsec_"
 )
 
-// PushTarget is where the jobs of a queue are posted. It is a definition, because configs can be described.
+// PushTarget is the endpoint to which a queue's jobs are posted. It is stored as a definition, because describing
+// a config would reveal the secret.
 type PushTarget struct {
 	URL           string    `json:"url"`
 	TimeoutMillis int64     `json:"timeout_ms"`
@@ -39,7 +40,7 @@ type PushTarget struct {
 	OldUntil      time.Time `json:"old_until,omitzero"`
 }
 
-// shownURL leaves out the parts that may have a password or a token.
+// shownURL returns the URL without the parts that may contain a password or a token.
 func (t *PushTarget) shownURL() string {
 	u, err := url.Parse(t.URL)
 	if err != nil {
@@ -55,14 +56,14 @@ func (t *PushTarget) shownURL() string {
 // PushKey returns the key of a queue's PushTarget.
 func PushKey(q Queue) string { return pushPrefix + q.Topic + "/" + q.Group }
 
-// PushQueue returns the queue whose PushTarget has a key.
+// PushQueue is the inverse of PushKey.
 func PushQueue(key string) (q Queue, ok bool) {
 	names, ok := strings.CutPrefix(key, pushPrefix)
 	q.Topic, q.Group, _ = strings.Cut(names, "/")
 	return q, ok
 }
 
-// PushTarget returns that of a queue. Its URL is empty if there is none.
+// PushTarget returns a queue's push target. Its URL is empty if the queue does not push.
 func (d Definitions) PushTarget(q Queue) (t PushTarget) {
 	if found, ok := d.Get(PushKey(q)); ok {
 		_ = json.Unmarshal([]byte(found.Value), &t) // planPush has written it
@@ -70,7 +71,8 @@ func (d Definitions) PushTarget(q Queue) (t PushTarget) {
 	return t
 }
 
-// SetPusher connects the pusher, before the node serves. check returns why a URL may not be called.
+// SetPusher registers the pusher, and must be called before the node serves requests. check returns an error for a
+// URL that is not allowed.
 func (s *Service) SetPusher(check func(url string) error, status func(queuewire.PushQuestion) queuewire.PushStatus) {
 	s.checkPushURL = check
 	inner(s).SetPusher(status)
@@ -82,7 +84,8 @@ func (s *Service) PushesHere(q Queue) bool {
 	return e.Works() && inner(s).PushNode(e.Log) == inner(s).NodeID()
 }
 
-// checkPush refuses what is wrong whatever exists. It tells which hosts are allowed only to a caller who may use them.
+// checkPush validates push settings without looking at the existing queue. It authorizes the caller first, so that
+// other users cannot find out which hosts are allowed.
 func (s *Service) checkPush(c Caller, q Queue, p queuewire.Push) error {
 	if p == (queuewire.Push{}) {
 		return nil
@@ -112,7 +115,7 @@ func (s *Service) checkPush(c Caller, q Queue, p queuewire.Push) error {
 }
 
 // planPush adds the change of the queue's PushTarget, if there is one, to its definitions.
-func (m *making) planPush() error {
+func (m *queuePlanner) planPush() error {
 	asked, key := m.d.Push, PushKey(m.d.Queue)
 	before := Definitions{m.Before}.PushTarget(m.d.Queue)
 	after := before
@@ -137,7 +140,7 @@ func (m *making) planPush() error {
 	if after == before && owner == nil {
 		return nil
 	}
-	m.tellPush(&before, &after)
+	m.reportPushChanges(&before, &after)
 	m.planUnprovenSecret(&after)
 	if was, is := OwnerChange(has.RunAs, owner); owner != nil && before.URL != "" && was != is {
 		m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: "push owner", Before: was, After: is})
@@ -148,9 +151,9 @@ func (m *making) planPush() error {
 	return nil
 }
 
-// nextPushOwner returns nil if the owner stays. The caller gets a push by asking for it, by naming another URL, or by
-// naming the URL of its own one that has stopped.
-func (m *making) nextPushOwner(has *cluster.RunAs, before, after *PushTarget) *cluster.RunAs {
+// nextPushOwner returns the push's new owner, or nil if the owner is unchanged. The caller becomes the owner by
+// requesting a takeover, by changing the URL, or by declaring its own stopped push again.
+func (m *queuePlanner) nextPushOwner(has *cluster.RunAs, before, after *PushTarget) *cluster.RunAs {
 	asked := m.d.Push
 	revives := asked.URL != "" && m.s.Revives(Definitions{m.Before}, m.caller, PushKey(m.d.Queue))
 	if after.URL == "" || !asked.TakeOver && after.URL == before.URL && !revives {
@@ -163,7 +166,7 @@ func (m *making) nextPushOwner(has *cluster.RunAs, before, after *PushTarget) *c
 	return next
 }
 
-func (m *making) chooseSecret(t *PushTarget, asked queuewire.Push) {
+func (m *queuePlanner) chooseSecret(t *PushTarget, asked queuewire.Push) {
 	next := cmp.Or(asked.Secret, t.Secret)
 	if next == "" || asked.NewSecret {
 		var key [32]byte
@@ -179,35 +182,36 @@ func (m *making) chooseSecret(t *PushTarget, asked queuewire.Push) {
 	t.Secret = next
 }
 
-func (m *making) tellPush(before, after *PushTarget) {
-	tell := func(name, before, after string) {
+func (m *queuePlanner) reportPushChanges(before, after *PushTarget) {
+	report := func(name, before, after string) {
 		m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: name, Before: before, After: after})
 	}
 	if after.URL != before.URL {
-		tell("push", before.shownURL(), after.shownURL())
+		report("push", before.shownURL(), after.shownURL())
 	}
 	if before.URL == "" || after.URL == "" {
 		return
 	}
 	if after.TimeoutMillis != before.TimeoutMillis {
-		tell("push time-out", units.FormatMillis(before.TimeoutMillis), units.FormatMillis(after.TimeoutMillis))
+		report("push time-out", units.FormatMillis(before.TimeoutMillis), units.FormatMillis(after.TimeoutMillis))
 	}
 	if after.Secret != before.Secret {
-		tell("push secret", "the old one, which signs for 24 more hours", "a new one")
+		report("push secret", "the old one, which signs for 24 more hours", "a new one")
 	}
 }
 
-// describePush returns nil if the queue does not push. Some URLs are secrets, so it takes the right to describe configs to see one.
+// describePush returns the push status, or nil if the queue does not push. Some URLs are secret, so the URL is
+// shown only to callers who may describe configs.
 func (s *Service) describePush(ctx context.Context, c Caller, e Entry) *queuewire.PushStatus {
 	t := s.Definitions().PushTarget(e.Key())
 	if t.URL == "" || !e.Works() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
 	at := inner(s).PushNode(e.Log)
 	status, err := inner(s).AskPusher(ctx, at, queuewire.PushQuestion{Queue: e.Key()})
-	if status.Problem+status.Notice != "" && !s.Config(e.Key()).Paused { // that node does not learn of a cancel or a purge
+	if status.Problem+status.Notice != "" && !s.Config(e.Key()).Paused { // the report may be stale, because the pusher is not told of a cancel or a purge
 		if n := s.roughCount(ctx, e); n != nil && n.Ready+n.Locked+n.Delayed+n.Blocked == 0 {
 			status.Problem = ""
 			status.Notice = ""
@@ -233,7 +237,7 @@ func (s *Service) describePush(ctx context.Context, c Caller, e Entry) *queuewir
 	return &status
 }
 
-// stoppedSubscription returns nil unless the queue has the messages of a subscription of SNS that has stopped.
+// stoppedSubscription returns a status if the queue belongs to an SNS subscription that has stopped, and otherwise nil.
 func (s *Service) stoppedSubscription(e Entry) *queuewire.PushStatus {
 	defs := s.Definitions()
 	for key := range defs.OwnedBy(cluster.QueueOwner(e.ID)) {

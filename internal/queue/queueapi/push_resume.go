@@ -12,9 +12,10 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// resumePush tells the node that posts a queue's jobs about a resume. The metadata does not show that if the queue was
-// not paused, or only for a moment. A declaration that names other settings too is no resume: programs repeat it at each start.
-func (m *making) resumePush(ctx context.Context, e Entry) {
+// resumePush notifies the pushing node that a queue was resumed. That node cannot see this in the metadata if the
+// queue was not paused, or was paused only briefly. A declaration that also has other settings does not count as a
+// resume, because programs repeat it at each start.
+func (m *queuePlanner) resumePush(ctx context.Context, e Entry) {
 	resumes := m.made.Existed && len(m.d.Configs) == 1 && strings.EqualFold(m.d.Configs[setting.Paused], "false")
 	if !resumes || !e.Works() || m.Image.Hold() != cluster.NoHold {
 		return
@@ -27,13 +28,13 @@ func (m *making) resumePush(ctx context.Context, e Entry) {
 		return
 	}
 	if pushes {
-		m.tellPusher(ctx, e)
+		m.notifyPusher(ctx, e)
 	}
 	m.resumeCutOff(ctx, e, pushes)
 }
 
-func (m *making) tellPusher(ctx context.Context, e Entry) {
-	ctx, cancel := context.WithTimeout(ctx, roughCountWithin)
+func (m *queuePlanner) notifyPusher(ctx context.Context, e Entry) {
+	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
 	if _, err := inner(m.s).AskPusher(ctx, inner(m.s).PushNode(e.Log), queuewire.PushQuestion{Queue: e.Key(), Resume: true}); err != nil {
 		m.note("the node that posts its jobs does not answer, so they may keep waiting for their next attempts; resume it again")
@@ -42,10 +43,11 @@ func (m *making) tellPusher(ctx context.Context, e Entry) {
 	}
 }
 
-// resumeCutOff ends the wait of the jobs whose requests were cut off. Their handlers may still be running, so the end of a
-// pause does not do that: operators pause a queue for a restart, and do not expect its jobs to run twice at once afterwards.
-// A queue has such jobs without a push of its own if it belongs to an SNS subscription, or if its push was removed.
-func (m *making) resumeCutOff(ctx context.Context, e Entry, pushes bool) {
+// resumeCutOff unlocks the jobs whose push requests were cut off, unless the queue was paused. Their handlers may
+// still be running, and an operator who pauses a queue for a restart does not expect jobs to run twice at once
+// afterwards. A queue without a push can have such jobs too, if it belongs to an SNS subscription or if its push
+// was removed.
+func (m *queuePlanner) resumeCutOff(ctx context.Context, e Entry, pushes bool) {
 	wasPaused := len(m.made.Changes) > 0
 	n := m.s.roughCount(ctx, e)
 	if n == nil {
@@ -70,7 +72,7 @@ func (m *making) resumeCutOff(ctx context.Context, e Entry, pushes bool) {
 	}
 }
 
-// EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry.
+// EndWaits makes a queue's snoozed and retrying jobs ready at once.
 func (s *Service) EndWaits(ctx context.Context, c Caller, q Queue) error {
 	if err := s.begin(); err != nil {
 		return err

@@ -16,7 +16,7 @@ const SuppliedSecret = "supplied"
 func UnprovenSecretKey(q Queue) string { return "push-unproven/" + q.Topic + "/" + q.Group }
 
 // planUnprovenSecret sets the mark when a mirror's push changes, and removes the mark together with the push.
-func (m *making) planUnprovenSecret(after *PushTarget) {
+func (m *queuePlanner) planUnprovenSecret(after *PushTarget) {
 	change := Change{Key: UnprovenSecretKey(m.d.Queue), Remove: after.URL == ""}
 	mark, marked := m.Before.Definition(change.Key)
 	switch {

@@ -9,26 +9,28 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// Reconfiguration changes the configs of a queue and of its topic, together with the definitions that say why.
+// Reconfiguration changes the configs of a queue and its topic, together with the definitions that record where
+// those configs come from.
 type Reconfiguration struct {
-	Of          Entry // without Ops it needs only its topic
+	Of          Entry // if Ops is empty, only the topic is needed
 	Ops         []cluster.ConfigOp
 	TopicOps    []cluster.ConfigOp
 	Definitions []Change
-	// Layers are written after the configs, which they would otherwise take for the queue's own. Definitions
-	// removes the ones from before.
+	// Layers are written after the configs, because the new configs would otherwise be recorded as explicitly set
+	// values. Definitions must remove the previous layers.
 	Layers []Change
 }
 
-// Reconfigure applies all changes or none. A gateway calls it by itself, for rules whose rights were checked when they
-// were defined. The error is [Outdated] if a queue or a definition has changed since the gateway has read base.
+// Reconfigure applies the changes atomically. It checks no permissions, because gateways use it for policies that
+// were authorized when they were defined. The error is [Outdated] if a queue or a definition has changed since the
+// snapshot base.
 func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []Reconfiguration) error {
 	ctx, end, err := s.Begin(ctx)
 	if err != nil {
 		return err
 	}
 	defer end()
-	ctx, cancel := context.WithTimeout(ctx, changeWithin)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	p := catalog.NewPlan(base.image)
 	for _, c := range changes {
@@ -41,15 +43,15 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 	return nil
 }
 
-// stepTaker is a *catalog.Plan, or a *draft.
-type stepTaker interface {
+// commandSink is a *catalog.Plan, or a *draft.
+type commandSink interface {
 	Add(cluster.Command)
 	Define(...Change)
 }
 
-func (c *Reconfiguration) addTo(p stepTaker) {
+func (c *Reconfiguration) addTo(p commandSink) {
 	p.Define(c.Definitions...)
-	if len(c.Ops) > 0 || len(c.Layers) > 0 && c.Of.Version > 0 { // the Layers rest on this version
+	if len(c.Ops) > 0 || len(c.Layers) > 0 && c.Of.Version > 0 { // check the version from which the Layers were computed
 		p.Add(&cluster.ChangeQueue{ID: c.Of.ID, Version: c.Of.Version, Ops: c.Ops})
 	}
 	if len(c.TopicOps) > 0 {
@@ -58,10 +60,10 @@ func (c *Reconfiguration) addTo(p stepTaker) {
 	p.Define(c.Layers...)
 }
 
-// AMQPLimits returns the settings of this node that limit the clients of AMQP.
+// AMQPLimits returns this node's limits for AMQP clients.
 func (s *Service) AMQPLimits() configs.AMQPLimits { return inner(s).Settings().Gateways.AMQPLimits }
 
-// Layers returns what policies give to a queue. Without a group, q is the topic of a stream.
+// Layers returns the configs that policies apply to a queue. If q has no group, it refers to a stream's topic.
 func (d Definitions) Layers(q Queue) setting.Layers { return catalog.Layers(d.image, q) }
 
 // UsualDeadTopic returns dlq.NAME for the topic of a queue, or "" if there is no such dead-letter topic.

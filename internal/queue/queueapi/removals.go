@@ -17,10 +17,10 @@ import (
 // Soon is how far WouldRemove looks ahead.
 const Soon = sharehub.Soon
 
-// mostListed is how many queues and topics a count names.
-const mostListed = 20
+// maxListed limits how many queues and topics are listed individually in queuewire.Removals.
+const maxListed = 20
 
-// With returns the definitions as some commands would leave them. It changes nothing.
+// With returns the snapshot that would result from the commands. It does not change the metadata.
 func (d Definitions) With(steps ...cluster.Command) (Definitions, error) {
 	p := catalog.NewPlan(d.image)
 	for _, step := range steps {
@@ -36,7 +36,7 @@ func (d Definitions) Defined(changes ...Change) (Definitions, error) {
 	return Definitions{p.Image}, classify(p.Err, Invalid)
 }
 
-// WithoutQueue is With for the deletion of a queue. With orTopic, its topic goes too unless that has another queue.
+// WithoutQueue is With for the deletion of a queue. If orTopic is set, the topic is deleted too, unless it has another queue.
 func (d Definitions) WithoutQueue(e Entry, orTopic bool) (Definitions, error) {
 	if !e.Works() || e.Version == 0 {
 		return d, nil
@@ -49,7 +49,7 @@ func (d Definitions) WithoutQueue(e Entry, orTopic bool) (Definitions, error) {
 	return Definitions{p.Image}, classify(p.Err, Invalid)
 }
 
-// SameQueues reports whether all queues and topics are as in other definitions.
+// SameQueues reports whether both snapshots have identical queues and topics.
 func (d Definitions) SameQueues(other Definitions) bool {
 	for range d.image.QueuesChangedSince(other.image) {
 		return false
@@ -67,7 +67,8 @@ func (d Definitions) Reconfigured(change Reconfiguration) Definitions {
 	return Definitions(after)
 }
 
-// draft takes steps without validating them, which would cost several times as much for each queue of a policy.
+// draft applies commands to a snapshot without validating them. Validation would multiply the cost for each queue
+// that a policy matches.
 type draft Definitions
 
 func (d *draft) Add(step cluster.Command) { d.image = d.image.With(step) }
@@ -76,7 +77,7 @@ func (d *draft) Define(changes ...Change) {
 	d.Add(&cluster.Define{ID: rand.Uint64() | 1, Changes: changes})
 }
 
-// WithQueue is With for what Create would do. It needs the same rights.
+// WithQueue returns the snapshot that would result from Create. It requires the same permissions.
 func (s *Service) WithQueue(ctx context.Context, c Caller, base Definitions, spec queuewire.Spec) (Definitions, error) {
 	ctx, end, err := s.beginChange(ctx, spec.Queue)
 	if err != nil {
@@ -87,7 +88,7 @@ func (s *Service) WithQueue(ctx context.Context, c Caller, base Definitions, spe
 		return base, err
 	}
 	spec.DryRun = true
-	m := &making{Plan: catalog.NewPlan(base.image), s: s, caller: c, d: Declaration{Spec: spec}}
+	m := &queuePlanner{Plan: catalog.NewPlan(base.image), s: s, caller: c, d: Declaration{Spec: spec}}
 	err = m.plan(ctx)
 	return Definitions{m.Image}, classify(cmp.Or(m.Err, err), Unavailable)
 }
@@ -99,30 +100,31 @@ type GatewayRemovals func(ctx context.Context, before, after Definitions) ([]que
 // DeadEnds names the queues whose dead letters reach no queue.
 type DeadEnds = queue.DeadEnds
 
-// SetGatewayRemovals has WouldRemove ask a gateway too.
+// SetGatewayRemovals registers a gateway's function, whose counts WouldRemove then includes.
 func (s *Service) SetGatewayRemovals(count GatewayRemovals) { s.gatewayRemovals.Store(&count) }
 
-// WouldRemove is EffectOf for a change that cannot turn delays off. It returns nil if nothing would go.
+// WouldRemove is EffectOf for a change that cannot turn delays off. It returns nil if nothing would be removed.
 func (s *Service) WouldRemove(ctx context.Context, c Caller, before, after Definitions) *queuewire.Removals {
 	return s.EffectOf(ctx, c, before, after).Removes
 }
 
-// EffectOf counts the jobs and records that would go, or run early, if the metadata changed. Call it only
-// for a caller who may make the change: it learns the sums, and the names of what it may describe.
+// EffectOf counts the jobs and records that a metadata change would remove or run early. Call it only for a caller
+// who may make the change, because the totals cover all queues. Only the queues and topics that the caller may
+// describe are listed by name.
 func (s *Service) EffectOf(ctx context.Context, c Caller, before, after Definitions) queuewire.Effect {
 	if before == after {
 		return queuewire.Effect{}
 	}
-	var ofGateway []queuewire.Removal
+	var fromGateway []queuewire.Removal
 	var ends DeadEnds
 	if count := s.gatewayRemovals.Load(); count != nil {
-		ofGateway, ends = (*count)(ctx, before, after)
+		fromGateway, ends = (*count)(ctx, before, after)
 	}
 	effect := inner(s).EffectOf(ctx, before.image, after.image, ends)
-	return queuewire.Effect{Removes: s.summed(c, append(effect.Removed, ofGateway...)), RunsEarly: s.summed(c, effect.Early)}
+	return queuewire.Effect{Removes: s.sumRemovals(c, append(effect.Removed, fromGateway...)), RunsEarly: s.sumRemovals(c, effect.Early)}
 }
 
-func (s *Service) summed(c Caller, all []queuewire.Removal) *queuewire.Removals {
+func (s *Service) sumRemovals(c Caller, all []queuewire.Removal) *queuewire.Removals {
 	if len(all) == 0 {
 		return nil
 	}
@@ -145,7 +147,7 @@ func (s *Service) summed(c Caller, all []queuewire.Removal) *queuewire.Removals 
 		seen[need.Queue] = true
 		sum.DeadLetters += r.DeadLetters
 		sum.UpTo = sum.UpTo || r.UpTo
-		if len(sum.From) < mostListed && s.May(c, need) {
+		if len(sum.From) < maxListed && s.May(c, need) {
 			sum.From = append(sum.From, r)
 		} else {
 			sum.Unlisted++
@@ -154,7 +156,7 @@ func (s *Service) summed(c Caller, all []queuewire.Removal) *queuewire.Removals 
 	return sum
 }
 
-// Preview is WouldRemove for changes that have no dry run of their own. It needs the rights of the change.
+// Preview is WouldRemove for changes that have no dry run of their own. It requires the same permissions as the change.
 func (s *Service) Preview(ctx context.Context, c Caller, p queuewire.Preview) (*queuewire.Removals, error) {
 	need := Need{OpConfigure, Queue{Topic: p.Topic}}
 	switch {
@@ -178,7 +180,7 @@ func (s *Service) Preview(ctx context.Context, c Caller, p queuewire.Preview) (*
 		return nil, err
 	}
 	if p.Rewind != nil {
-		return s.summed(c, inner(s).RewindWouldRemove(ctx, p.Rewind)), nil
+		return s.sumRemovals(c, inner(s).RewindWouldRemove(ctx, p.Rewind)), nil
 	}
 	after, err := before.Previewed(p)
 	if err != nil {
@@ -187,8 +189,8 @@ func (s *Service) Preview(ctx context.Context, c Caller, p queuewire.Preview) (*
 	return s.WouldRemove(ctx, c, before, after), nil
 }
 
-// mostPreviewed bounds the partitions that a preview imagines.
-const mostPreviewed = queue.MaxPartitions
+// maxPreviewPartitions limits the partition count in a preview.
+const maxPreviewPartitions = queue.MaxPartitions
 
 // Previewed is With for the change of a preview.
 func (d Definitions) Previewed(p queuewire.Preview) (Definitions, error) {
@@ -198,8 +200,8 @@ func (d Definitions) Previewed(p queuewire.Preview) (Definitions, error) {
 		return d.Defined(cluster.NoHold.Change()...)
 	case t == nil:
 		return d, errorf(NotFound, "there is no topic %.255q", p.Topic)
-	case p.Partitions > mostPreviewed, p.Partitions != 0 && p.TopicConfigs != nil:
-		return d, errorf(Invalid, "a preview is for configs, or for up to %d partitions", mostPreviewed)
+	case p.Partitions > maxPreviewPartitions, p.Partitions != 0 && p.TopicConfigs != nil:
+		return d, errorf(Invalid, "a preview is for configs, or for up to %d partitions", maxPreviewPartitions)
 	case p.TopicConfigs == nil && int(p.Partitions) <= len(t.Partitions):
 		return d, nil
 	case p.TopicConfigs == nil:

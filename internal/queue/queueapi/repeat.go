@@ -12,8 +12,9 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// NotStored reports whether it is certain that a message with an [Unavailable] error has reached no log.
-// Only these two codes are given before a batch is appended. A leader with a full disk may have sent it to followers.
+// NotStored reports whether a message with an [Unavailable] error is certain not to be in any log. Only the two
+// codes below are always returned before the append. A leader with a full disk, for example, may already have sent
+// the batch to followers.
 func (p *Published) NotStored() bool {
 	if p.Err == nil {
 		return false
@@ -25,9 +26,9 @@ func (p *Published) NotStored() bool {
 // repeatMargin is the time that a repeated publish may need to find a leader and to be stored.
 const repeatMargin = 20 * time.Second
 
-// CheckRepeat returns [Conflict] unless it is harmless to publish messages again that may have been stored
-// up to age ago: all queues of the topic must still know their ids. It needs only the right to publish, so
-// its errors name no group.
+// CheckRepeat returns [Conflict] unless it is safe to republish messages that may have been stored up to age ago.
+// It is safe if all queues on the topic still remember their deduplication ids. The caller needs only permission
+// to publish, so the errors do not reveal group names.
 func (s *Service) CheckRepeat(ctx context.Context, c Caller, topic string, messages []Message, age time.Duration) error {
 	if err := s.Allow(c, Need{Op: queue.OpPublish, Queue: Queue{Topic: topic, Group: topic}}); err != nil {
 		return err

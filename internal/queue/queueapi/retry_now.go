@@ -14,8 +14,8 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// retryNowWithin is when one call stops and returns its cursor. It leaves time for the last step within ManageWithin.
-const retryNowWithin = 10 * time.Second
+// retryNowTimeLimit is how long one call runs before it returns a cursor. It leaves time for the last step within ManageWithin.
+const retryNowTimeLimit = 10 * time.Second
 
 // RetryNow ends the backoff of retrying jobs.
 func (s *Service) RetryNow(ctx context.Context, c Caller, r steps.RetryNow) (result *steps.Retried, err error) {
@@ -24,7 +24,7 @@ func (s *Service) RetryNow(ctx context.Context, c Caller, r steps.RetryNow) (res
 		return nil, err
 	}
 	defer room.Release()
-	r.Until = time.Now().Add(retryNowWithin)
+	r.Until = time.Now().Add(retryNowTimeLimit)
 	err = s.discard(ctx, c, r.Queue, func(ctx context.Context, step jobs.Stepper) (err error) {
 		result, err = r.Run(ctx, step)
 		return err
@@ -44,7 +44,7 @@ var errNoRetryNow = queuewire.Fail(kerr.PolicyViolation, "",
 func (v *callerView) RetryNow(ctx context.Context, q Queue, partition int32, offsets []int64) (int64, error) {
 	ctx, end, e, err := v.s.beginJob(ctx, v.c, q, partition, OpDiscard, OpCount, OpRead)
 	if err != nil {
-		return 0, told(err)
+		return 0, asJobsFailure(err)
 	}
 	defer end()
 	if !inner(v.s).CanRetryNow() {
@@ -54,7 +54,7 @@ func (v *callerView) RetryNow(ctx context.Context, q Queue, partition int32, off
 		return 0, nil
 	}
 	retried, err := inner(v.s).RetryNow(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, offsets)
-	err = told(classify(err, Unavailable))
+	err = asJobsFailure(classify(err, Unavailable))
 	// The audit log gets one entry for each step, as in "retry now 17 jobs from emails:0:4".
 	v.s.gate.ChangedJob(v.c, &queuewire.JobCall{
 		Name:   queuewire.JobName{Topic: q.Topic, Partition: partition, Offset: offsets[0]},

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	schedulesOfPage = 200
-	shownTicks      = 5
-	scheduleWithin  = 20 * time.Second // for a whole call
-	statusWithin    = 3 * time.Second  // for the answers of partitions' leaders
+	schedulesPerPage = 200
+	shownTicks       = 5
+	scheduleTimeout  = 20 * time.Second // for a whole call
+	statusTimeout    = 3 * time.Second  // for the responses of the partitions' leaders
 )
 
-// callSchedules is Schedules without a look at dead letters.
+// callSchedules implements Schedules, except for the dead-letter lookup.
 func (s *Service) callSchedules(ctx context.Context, c Caller, call queuewire.ScheduleCall) (none queuewire.Schedules, _ error) {
 	if err := s.begin(); err != nil {
 		return none, err
@@ -28,7 +28,7 @@ func (s *Service) callSchedules(ctx context.Context, c Caller, call queuewire.Sc
 	defer s.calls.Done()
 	ctx, stop := s.untilClose(ctx)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, scheduleWithin)
+	ctx, cancel := context.WithTimeout(ctx, scheduleTimeout)
 	defer cancel()
 	one := s.changeSchedule
 	switch badName := checkScheduleName(call.Name); {
@@ -44,7 +44,7 @@ func (s *Service) callSchedules(ctx context.Context, c Caller, call queuewire.Sc
 		if err == nil {
 			return queuewire.Schedules{Schedules: []queuewire.Schedule{d}}, nil
 		}
-		if e := ErrorOf(err, Unavailable); e.Kind != Outdated { // otherwise another caller was faster
+		if e := ErrorOf(err, Unavailable); e.Kind != Outdated { // Outdated means a concurrent change, so try again
 			return none, e
 		}
 	}
@@ -59,7 +59,7 @@ func checkScheduleName(name string) error {
 
 func onTopic(op Operation, topic string) Need { return Need{op, Queue{Topic: topic, Group: topic}} }
 
-// findSchedule does not name the topic to a caller who may not describe it.
+// findSchedule returns a schedule if the caller may describe its topic. The error does not reveal the topic's name.
 func (s *Service) findSchedule(c Caller, name string) (*schedule.Stored, error) {
 	def, err := schedule.Find(inner(s).Image(), name)
 	if err == nil && s.Allow(c, onTopic(OpDescribe, def.Topic)) != nil {
@@ -77,7 +77,7 @@ func (s *Service) listSchedules(ctx context.Context, c Caller, after string) (pa
 		if name <= after {
 			continue
 		}
-		if len(defs) == schedulesOfPage {
+		if len(defs) == schedulesPerPage {
 			page.Next = defs[len(defs)-1].Name
 			break
 		}
@@ -94,18 +94,18 @@ func (s *Service) listSchedules(ctx context.Context, c Caller, after string) (pa
 }
 
 func (s *Service) withStatus(ctx context.Context, c Caller, ticks int, defs ...*schedule.Stored) []queuewire.Schedule {
-	ctx, cancel := context.WithTimeout(ctx, statusWithin)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	all, questions := make([]queuewire.Schedule, len(defs)), make([]func(), len(defs))
+	all, requests := make([]queuewire.Schedule, len(defs)), make([]func(), len(defs))
 	for i, def := range defs {
-		questions[i] = func() {
+		requests[i] = func() {
 			all[i] = inner(s).Schedules.Describe(ctx, def, ticks, func(group string) bool {
 				return s.May(c, Need{OpCount, Queue{Topic: def.Topic, Group: group}})
 			})
 			all[i].Owner = OwnerText(def.RunAs)
 		}
 	}
-	wait.Parallel(questions, askedTogether)
+	wait.Parallel(requests, maxParallelRequests)
 	for i, def := range defs {
 		all[i].Warning = s.ScheduleWarning(def)
 	}
@@ -127,7 +127,7 @@ func (s *Service) describeSchedule(ctx context.Context, c Caller, call *queuewir
 		if d.LastJob == nil || len(d.LastStates) == maxOtherQueues || !s.May(c, Need{OpCount, key}) {
 			continue
 		}
-		if states, err := s.JobStates(ctx, c, key, def.Partition, d.LastJob.Offset); err == nil { // the rest is still of use
+		if states, err := s.JobStates(ctx, c, key, def.Partition, d.LastJob.Offset); err == nil { // the description is useful even without this state
 			d.LastStates = append(d.LastStates, states...)
 		}
 	}
@@ -141,7 +141,7 @@ func (s *Service) HeldTicks(ctx context.Context, c Caller) map[string]int64 {
 	if image.Hold() == cluster.NoHold {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusWithin)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	ticks := map[string]int64{}
 	for key := range image.Definitions(schedule.Prefix) {

@@ -14,9 +14,9 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/schedule"
 )
 
-const maxScheduleBytes = 32 << 10 // of its message
+const maxScheduleBytes = 32 << 10 // the size limit of a schedule's message
 
-// changeSchedule makes one attempt at a change. The error is [Outdated] if another one came between.
+// changeSchedule makes one attempt at a change. The error is [Outdated] if the schedule was changed concurrently.
 func (s *Service) changeSchedule(ctx context.Context, c Caller, call *queuewire.ScheduleCall) (d queuewire.Schedule, _ error) {
 	def, err := s.scheduleToChange(ctx, c, call)
 	if err != nil {
@@ -30,7 +30,7 @@ func (s *Service) changeSchedule(ctx context.Context, c Caller, call *queuewire.
 	if change.RunAs != nil {
 		def.RunAs = change.RunAs
 	}
-	if call.Action == queuewire.CreateSchedule { // a user who is at its share can still pause
+	if call.Action == queuewire.CreateSchedule { // other actions are free, so that a user at the quota can still pause
 		change = s.Charged(c, change)[0]
 	}
 	switch {
@@ -59,8 +59,8 @@ func (s *Service) changeSchedule(ctx context.Context, c Caller, call *queuewire.
 	return d, nil
 }
 
-// nextScheduleOwner returns nil if the owner stays. The caller gets a schedule by asking for it, by declaring it in
-// another way, or by declaring its own one that has stopped.
+// nextScheduleOwner returns the schedule's new owner, or nil if the owner is unchanged. The caller becomes the
+// owner by requesting a takeover, by changing the declaration, or by declaring its own stopped schedule again.
 func (s *Service) nextScheduleOwner(c Caller, before, after *schedule.Stored, call *queuewire.ScheduleCall) *cluster.RunAs {
 	takes := call.Action == queuewire.TakeOverSchedule
 	if call.Action == queuewire.CreateSchedule {
@@ -94,12 +94,12 @@ func (s *Service) scheduleToChange(ctx context.Context, c Caller, call *queuewir
 		_, err = s.Enter(c, def.Topic, sizeOf(m.Key, m.Value, m.Headers))
 		return def, err
 	}
-	// This waits for no quota, because the user's own schedules may use all of it.
+	// Charge the call but do not throttle it, because the user's own schedules may be using the whole quota.
 	s.gate.Charge(c, OpConfigure, 0)
 	return def, s.Allow(c, onTopic(OpPublish, def.Topic))
 }
 
-// applyToSchedule changes def as a call says, or runs it.
+// applyToSchedule performs the call's action on def.
 func (s *Service) applyToSchedule(ctx context.Context, def *schedule.Stored, call *queuewire.ScheduleCall) (outcome string, _ error) {
 	switch call.Action {
 	case queuewire.CreateSchedule:
@@ -129,7 +129,7 @@ func (s *Service) applyToSchedule(ctx context.Context, def *schedule.Stored, cal
 
 func (s *Service) declareSchedule(ctx context.Context, def *schedule.Stored, call *queuewire.ScheduleCall) error {
 	isNew, now := def.Version == 0, inner(s).Schedules.Now()
-	if !isNew && (call.Rules.Topic != def.Topic || !bytes.Equal(call.Message.Key, def.Message.Key)) { // only its partition knows its ticks
+	if !isNew && (call.Rules.Topic != def.Topic || !bytes.Equal(call.Message.Key, def.Message.Key)) { // only the schedule's partition knows which ticks have fired
 		return errorf(Conflict, "schedule %q exists for topic %q, and its topic and key cannot change; delete it first, or choose another name", def.Name, def.Topic)
 	}
 	m, err := scheduledMessage(&call.Message)
@@ -144,7 +144,7 @@ func (s *Service) declareSchedule(ctx context.Context, def *schedule.Stored, cal
 		return errorf(Conflict, "topic %q has no queue, so nothing tells when a job is finished; create the queue first, or allow overlap", t.Name)
 	}
 	p := publishing{queues: inner(s), topic: t, messages: []Message{m}, results: make([]Published, 1)}
-	for number := range p.place(s.anyPartition(t)) { // it checks the message as a publish would
+	for number := range p.assignPartitions(s.anyPartition(t)) { // this also validates the message as a publish would
 		if isNew {
 			def.TopicID, def.Partition = t.ID, number
 			def.Begin(now)

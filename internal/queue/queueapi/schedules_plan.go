@@ -12,15 +12,15 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/schedule"
 )
 
-// CheckSchedule returns a mistake that shows without a cluster, in a call that creates a schedule.
+// CheckSchedule validates a call that creates a schedule, as far as that is possible without a cluster.
 func CheckSchedule(call *queuewire.ScheduleCall, now time.Time) error {
 	_, err := scheduledMessage(&call.Message)
 	return cmp.Or(checkScheduleName(call.Name), err, new(schedule.Stored).SetRules(call.Rules, now))
 }
 
-// PlanSchedule checks a call that creates or deletes a schedule, and changes nothing. It returns the schedule before
-// and after the call, or nil for none. These have the message, so the caller must also be allowed to read the topic.
-// planned says that the topic or its queue will be created first.
+// PlanSchedule is a dry run of a call that creates or deletes a schedule. It returns the schedule before and after
+// the call, with nil if it does not exist. The results include the message, so the caller must also be allowed to
+// read the topic. Set planned if the topic or its queue will be created first.
 func (s *Service) PlanSchedule(ctx context.Context, c Caller, call *queuewire.ScheduleCall, planned bool) (before, after *schedule.Stored, err error) {
 	if err := checkScheduleName(call.Name); err != nil {
 		return nil, nil, err

@@ -19,7 +19,7 @@ import (
 )
 
 type (
-	// Caller is who calls a gateway.
+	// Caller identifies a gateway's client.
 	Caller = queue.Caller
 	// Queue is a topic and the share group that works on it.
 	Queue = queuewire.Queue
@@ -47,7 +47,7 @@ type Service struct {
 
 	gatewayRemovals atomic.Pointer[GatewayRemovals]
 
-	// Long polls and the calls that manage queues end with open.
+	// open is cancelled by Close, which ends long polls and management calls.
 	open  context.Context
 	close context.CancelFunc
 	mu    sync.RWMutex // orders calls.Add before Close's Wait
@@ -61,14 +61,15 @@ func New(queues *queue.Service, gate queue.Gate, memory *Memory) *Service {
 	s := &Service{Memory: memory, queues: queues, gate: gate, managing: budget.NewFair(maxManaging)}
 	s.endings = budget.NewFair(maxManaging)
 	s.memos.of = map[memoKey]*deadMemo{}
-	s.streamReads.underWay = map[streamRead]*sharedRead{}
+	s.streamReads.inFlight = map[streamRead]*sharedRead{}
 	s.streamReads.pages = map[streamUser][]*heldPage{}
 	s.open, s.close = context.WithCancel(context.Background())
 	return s
 }
 
-// inner returns the queue's service. No field or method of a Service names its type. Otherwise Go would
-// read all types of a node for each gateway, and compile the generic ones among them again.
+// inner returns the underlying queue service. To keep builds fast, no field or method of Service mentions that
+// type. Otherwise the compiler would load all of a node's types for each gateway, and compile the generic ones
+// again.
 func inner(s *Service) *queue.Service { return s.queues.(*queue.Service) }
 
 // Close refuses further calls, ends the long polls, and waits for the other calls until ctx ends.
@@ -77,7 +78,7 @@ func (s *Service) Close(ctx context.Context) {
 	s.close()
 	s.mu.Unlock()
 	done := make(chan struct{})
-	go func() { // it ends with the last call, which the broker's Close brings about
+	go func() { // it exits when the last call returns, at the latest when the broker closes
 		s.calls.Wait()
 		close(done)
 	}()
@@ -89,7 +90,7 @@ func (s *Service) Close(ctx context.Context) {
 
 var errStopping = &Error{Kind: Unavailable, Code: kerr.BrokerNotAvailable, Text: "the node is stopping; try again, or ask another node"}
 
-// begin admits a call. After nil, the caller calls s.calls.Done.
+// begin registers a call, unless the Service is closed. If it succeeds, the caller must call s.calls.Done.
 func (s *Service) begin() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -128,8 +129,8 @@ const maxGroupBytes = 255
 
 var errGroupName = errorf(Invalid, "the name of a group has from 1 to %d bytes", maxGroupBytes)
 
-// admit checks a caller's rights and quotas, and returns the queue. It does so in this order, so that
-// a caller without rights does not learn what exists.
+// admit checks a caller's permissions and quotas, and then looks up the queue. That order keeps an unauthorized
+// caller from learning which queues exist.
 func (s *Service) admit(ctx context.Context, c Caller, op queue.Operation, q Queue) (lease.Queue, error) {
 	if err := checkNames(q); err != nil {
 		return lease.Queue{}, err
@@ -137,10 +138,10 @@ func (s *Service) admit(ctx context.Context, c Caller, op queue.Operation, q Que
 	if err := s.charge(c, op, q, 0); err != nil {
 		return lease.Queue{}, err
 	}
-	return s.working(ctx, q)
+	return s.resolveQueue(ctx, q)
 }
 
-// charge checks a caller's rights, and counts the call for its quotas.
+// charge checks a caller's permissions, and charges the call to its quotas.
 func (s *Service) charge(c Caller, op queue.Operation, q Queue, bytes int) error {
 	if err := s.gate.Allow(c, op, q.Topic, q.Group); err != nil {
 		return classify(err, Denied)
@@ -162,38 +163,38 @@ func (s *Service) topicOf(ctx context.Context, name string) (*cluster.Topic, err
 	return t, nil
 }
 
-// OpenOnLoopback reports whether a gateway that listens at an address may serve callers without a
-// login, unless a setting says more: the address is on loopback, and so is one of Kafka's listeners
-// that asks for no login.
+// OpenOnLoopback reports whether a gateway that listens on address may serve anonymous callers by default. That
+// requires both the address and an unauthenticated Kafka listener to be on loopback.
 func (s *Service) OpenOnLoopback(address net.Addr) bool {
 	at, err := netip.ParseAddrPort(address.String())
 	return err == nil && at.Addr().IsLoopback() && s.gate.OpenOnLoopback()
 }
 
-// Logins reports whether the cluster takes passwords, and tokens.
+// Logins reports whether the cluster accepts passwords, and whether it accepts tokens.
 func (s *Service) Logins() (passwords, tokens bool) { return s.gate.Logins() }
 
-// LoginPassword returns from with the principal of a user of the cluster.
+// LoginPassword verifies a user's password, and returns a copy of from with that user as its principal.
 func (s *Service) LoginPassword(ctx context.Context, from Caller, user, password string) (c Caller, err error) {
 	from.Principal, err = s.gate.Password(ctx, from, user, password)
 	from.PasswordIndex = inner(s).Image().Index()
 	return from, classify(err, Unauthenticated)
 }
 
-// LoginToken returns from with the principal of an identity provider's token.
+// LoginToken verifies an identity provider's token, and returns a copy of from with the token's principal.
 func (s *Service) LoginToken(from Caller, token string) (c Caller, err error) {
 	from.Principal, err = s.gate.Token(from, token)
 	return from, classify(err, Unauthenticated)
 }
 
-// LoginCertificate returns from with the principal of a certificate, which is the first of chain. The
-// caller must have proved in a TLS handshake that it has the key.
+// LoginCertificate returns a copy of from with the principal of the certificate chain[0]. The client must have
+// proved in a TLS handshake that it has the private key.
 func (s *Service) LoginCertificate(from Caller, chain []*x509.Certificate) (c Caller, err error) {
 	from.Principal, err = s.gate.Certificate(from, chain)
 	return from, classify(err, Unauthenticated)
 }
 
-// Begin admits a call of a package that builds on the Service. Close ends the context, and waits for end.
+// Begin registers a call of a package that builds on the Service. Close cancels the returned context, and waits
+// until end is called.
 func (s *Service) Begin(ctx context.Context) (_ context.Context, end func(), _ error) {
 	if err := s.begin(); err != nil {
 		return nil, nil, err

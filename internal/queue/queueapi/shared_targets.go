@@ -9,8 +9,9 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// sharedTargets returns queuewire.Described.Shared for the topics to which the dead letters of a queue are routed. ACLs
-// hold for whole topics, so the role of an operator covers only those that are there for this queue alone.
+// sharedTargets returns, for each topic to which a queue's dead letters are routed, why it may hold other jobs
+// too, or "" (queuewire.Described.Shared). ACLs apply to whole topics, so the operator role covers only topics
+// that this queue uses exclusively.
 func (s *Service) sharedTargets(ctx context.Context, c Caller, e Entry, targets []string) (map[string]string, error) {
 	image, err := inner(s).AllEntries(ctx)
 	if err != nil {
@@ -38,7 +39,7 @@ func (s *Service) sharedTargets(ctx context.Context, c Caller, e Entry, targets 
 			}
 		}
 	}
-	for _, topic := range targets { // publishers reach any queue without a binding
+	for _, topic := range targets { // publishers can reach any queue without a binding, so check the records too
 		t := image.Topic(topic)
 		if shared[topic] != "" || t == nil {
 			continue

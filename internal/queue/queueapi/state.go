@@ -15,8 +15,8 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// State returns all that is known of a queue, as jobs.Describe does. It is an error if a part is hidden from the caller.
-// It takes no turn, so it waits for no other queue. Only the count of dead letters takes one.
+// State returns a queue's full description, as jobs.Describe does. It fails if any part is hidden from the caller.
+// Only counting the dead letters needs a turn, so the rest never waits for calls about other queues.
 func (s *Service) State(ctx context.Context, c Caller, q Queue) (*jobs.QueueState, error) {
 	ctx, end, err := s.beginChange(ctx, q)
 	if err != nil {
@@ -30,8 +30,9 @@ func (s *Service) State(ctx context.Context, c Caller, q Queue) (*jobs.QueueStat
 	return state, jobsError(err, Unavailable)
 }
 
-// States returns the counts of the queues that the caller may describe, by topic and group: at most so many, from the
-// first one that comes after a queue. more says that others follow.
+// States returns a page of counts for the queues that the caller may describe, ordered by topic and group. The
+// page begins with the queue that follows after, and most limits its size. more reports whether there is another
+// page.
 func (s *Service) States(ctx context.Context, c Caller, after Queue, most int) (_ []jobs.QueueState, more bool, _ error) {
 	l := queuewire.List{After: after, Most: most, Details: queuewire.Details{Counts: true, Partial: true}}
 	ctx, end, err := s.Turn(ctx, c, "")
@@ -40,11 +41,11 @@ func (s *Service) States(ctx context.Context, c Caller, after Queue, most int) (
 	}
 	defer end()
 	if err := (&callerView{s: s, c: c}).pace(ctx); err != nil {
-		return nil, false, jobsError(told(err), Throttled)
+		return nil, false, jobsError(asJobsFailure(err), Throttled)
 	}
 	page, err := s.List(ctx, c, l)
 	if err != nil {
-		return nil, false, jobsError(told(err), Unavailable)
+		return nil, false, jobsError(asJobsFailure(err), Unavailable)
 	}
 	states, err := jobs.StatesOf(page.Queues)
 	return states, page.More, classify(err, Unavailable)
@@ -64,8 +65,8 @@ func (s *Service) Advice(ctx context.Context, c Caller, group string) *advice.Ad
 	return &a
 }
 
-// members returns the group of a queue that the caller may describe. As in Kafka's protocol, it may also have to
-// describe all topics of the members.
+// members describes the group of a queue. As in Kafka, the caller must be allowed to describe every topic that is
+// assigned to a member.
 func (v *callerView) members(ctx context.Context, q Queue) (g queuewire.Group, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
@@ -78,7 +79,7 @@ func (v *callerView) members(ctx context.Context, q Queue) (g queuewire.Group, e
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return g, queuewire.Fail(kerr.GroupIDNotFound, "", "group %q does not exist", q.Group)
 	case err != nil:
-		return g, fmt.Errorf("describe group %q: %w", q.Group, told(err))
+		return g, fmt.Errorf("describe group %q: %w", q.Group, asJobsFailure(err))
 	}
 	return g, nil
 }

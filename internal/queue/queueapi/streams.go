@@ -11,15 +11,16 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// A stream is a topic with one partition that a gateway reads by offset. It has no group. A mark in the
-// definitions says whether the topic was made for it, and owns what the gateway defines.
+// A stream is a single-partition topic that a gateway reads by offset, without a group. Each stream has a marker
+// definition, which records whether the topic was created for the stream, and which owns the gateway's other
+// definitions for it.
 
-// ownTopic is the value of the mark of a topic that was made for its stream.
+// ownTopic is the marker's value if the topic was created for the stream.
 const ownTopic = "own"
 
 func streamKey(topic string) string { return catalog.StreamPrefix + topic }
 
-// RetentionOf returns a topic's retention.ms and retention.bytes as they count now.
+// RetentionOf returns a topic's effective retention.ms and retention.bytes.
 func (s *Service) RetentionOf(t *cluster.Topic) (millis, bytes int64) { return inner(s).RetentionOf(t) }
 
 // NewStream is a stream to create.
@@ -27,10 +28,10 @@ type NewStream struct {
 	Topic       string
 	Existing    *cluster.Topic    // the topic as the gateway has seen it; nil: there is none
 	Configs     map[string]string // of a new topic
-	Definitions []Change          // they go with the stream
+	Definitions []Change          // they are deleted with the stream
 }
 
-// Need returns the right to create the stream.
+// Need returns the permission that is required to create the stream.
 func (n NewStream) Need() Need {
 	if n.Existing != nil {
 		return Need{OpRead, Queue{Topic: n.Topic}}
@@ -38,8 +39,8 @@ func (n NewStream) Need() Need {
 	return Need{OpCreate, Queue{Topic: n.Topic}}
 }
 
-// CreateStream creates a stream in one step. It leaves a topic that exists as it is. The error is [Outdated] if that
-// is not the expected one.
+// CreateStream creates a stream atomically, and leaves an existing topic unchanged. The error is [Outdated] if the
+// topic does not match n.Existing.
 func (s *Service) CreateStream(ctx context.Context, c Caller, n NewStream) error {
 	return s.changeStream(ctx, c, n.Need(), func(p *catalog.Plan) error {
 		mark := Change{Key: streamKey(n.Topic)}
@@ -70,8 +71,8 @@ func (s *Service) CreateStream(ctx context.Context, c Caller, n NewStream) error
 	})
 }
 
-// DeleteStream deletes a stream with its definitions. The topic goes too if it was made for the stream, and no queue
-// uses it. A missing stream is no error.
+// DeleteStream deletes a stream with its definitions. It also deletes the topic if that was created for the stream
+// and no queue uses it. It returns nil if the stream does not exist.
 func (s *Service) DeleteStream(ctx context.Context, c Caller, t *cluster.Topic) error {
 	return s.changeStream(ctx, c, Need{OpDelete, Queue{Topic: t.Name}}, func(p *catalog.Plan) error {
 		mark, marked := p.Image.Definition(streamKey(t.Name))
@@ -87,7 +88,7 @@ func (s *Service) DeleteStream(ctx context.Context, c Caller, t *cluster.Topic) 
 	})
 }
 
-// changeStream commits a plan about the topic that a right names.
+// changeStream authorizes need, and then plans and commits a change of need.Topic.
 func (s *Service) changeStream(ctx context.Context, c Caller, need Need, plan func(*catalog.Plan) error) error {
 	ctx, end, err := s.beginChange(ctx, Queue{Topic: need.Topic, Group: need.Topic})
 	if err != nil {
@@ -98,7 +99,7 @@ func (s *Service) changeStream(ctx context.Context, c Caller, need Need, plan fu
 		return err
 	}
 	current := inner(s).CurrentImage
-	if need.Op == OpDelete { // also a group that has just joined keeps the topic
+	if need.Op == OpDelete { // even a group that has only just joined must prevent the topic's deletion
 		current = inner(s).AllEntries
 	}
 	return classify(queue.Replan(ctx, func() error {
@@ -115,15 +116,15 @@ func (s *Service) changeStream(ctx context.Context, c Caller, need Need, plan fu
 	}), Unavailable)
 }
 
-// locateWithin is how long Locate waits for a leader.
-const locateWithin = 20 * time.Second
+// locateTimeout is how long Locate waits for a leader.
+const locateTimeout = 20 * time.Second
 
-// Locate returns the offset of a position in a stream, within its log, and how many offsets the log has below it.
+// Locate returns the offset of a position in a stream, clamped to the log's range, and its distance from the start of the log.
 func (s *Service) Locate(ctx context.Context, c Caller, t *cluster.Topic, at queuewire.Position) (offset, below int64, _ error) {
 	if err := s.Allow(c, Need{OpDescribe, Queue{Topic: t.Name}}); err != nil {
 		return 0, 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, locateWithin)
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	offsets, below, err := inner(s).Offsets(ctx, t, at)
 	return offsets[0], below, classify(err, Unavailable)

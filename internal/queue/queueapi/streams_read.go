@@ -15,35 +15,36 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// A stream is read with Kafka's Fetch in the caller's name, which brings rights, quotas, transactions and long polls.
+// Streams are read with Kafka's Fetch on behalf of the caller, which provides authorization, quotas, transaction
+// isolation and long polling.
 
 const (
-	// streamFetchBytes is how much one read takes, and how much it decompresses. A single batch may exceed both.
+	// streamFetchBytes limits how much one read fetches, and how much it decompresses. A single batch may exceed both limits.
 	streamFetchBytes = 128 << 10
-	// fetchVersion is the first that names the topic by its id.
+	// fetchVersion is the first version of Fetch that identifies topics by id.
 	fetchVersion = 13
-	// fetchAnswerWithin is how long a leader has for its answer, after the long poll.
-	fetchAnswerWithin = 10 * time.Second
-	// leaderCheckEvery is how often a read that waits checks that its node still leads.
+	// fetchResponseTimeout is how long a leader may take to respond, in addition to the long poll.
+	fetchResponseTimeout = 10 * time.Second
+	// leaderCheckEvery is how often a waiting read checks whether the partition's leader has changed.
 	leaderCheckEvery = time.Second
 
-	// What a decoded record takes beside its bytes, and each of its headers.
+	// The memory overhead of a decoded record, and of each of its headers.
 	recordBytes = 192
 	headerBytes = 48
 )
 
-// StreamPage is the result of ReadStream. It has room in the node's memory until Release.
+// StreamPage is the result of ReadStream. It counts against the node's memory budget until Release.
 type StreamPage struct {
-	Records []*kgo.Record // other callers may have them too
+	Records []*kgo.Record // may be shared with other callers
 	Next    int64         // the offset of the next read
-	Pause   time.Duration // before that, for the caller's quota
+	Pause   time.Duration // how long the caller's quota requires it to wait before the next read
 	AtEnd   bool          // the stream had no more records
-	bytes   int           // as they were fetched
-	cost    int64         // as they are in memory
+	bytes   int           // the size as fetched
+	cost    int64         // the size in memory
 	held    *heldPage     // nil: it has no records
 }
 
-// Release gives up the records. Call it once.
+// Release frees the records. Call it exactly once.
 func (p *StreamPage) Release() {
 	p.Records = nil
 	if p.held != nil {
@@ -51,29 +52,31 @@ func (p *StreamPage) Release() {
 	}
 }
 
-// PagesWanted reports whether a read waits for memory. A reader should then not keep a page that it cannot pass on.
+// PagesWanted reports whether any read is waiting for memory. Readers should then release pages that they cannot deliver.
 func (s *Service) PagesWanted() bool { return s.Memory.pages.Contended() }
 
 // ReadStream returns committed records from an offset on, whichever node leads. It waits for memory, makes one attempt, and
-// waits up to patience for the first record. If the log does not have the offset, the error's Code is OFFSET_OUT_OF_RANGE.
-func (s *Service) ReadStream(ctx context.Context, c Caller, t *cluster.Topic, offset int64, patience time.Duration) (StreamPage, error) {
-	return s.readShared(ctx, c, t, streamRead{streamUser{c.Principal, t.ID}, offset, patience, false})
+// waits up to maxWait for the first record. If the log does not have the offset, the error's Code is OFFSET_OUT_OF_RANGE.
+func (s *Service) ReadStream(ctx context.Context, c Caller, t *cluster.Topic, offset int64, maxWait time.Duration) (StreamPage, error) {
+	return s.readShared(ctx, c, t, streamRead{streamUser{c.Principal, t.ID}, offset, maxWait, false})
 }
 
-// AwaitStream is ReadStream for a reader that has just been at the end. It holds no memory while it waits for a record.
-func (s *Service) AwaitStream(ctx context.Context, c Caller, t *cluster.Topic, offset int64, patience time.Duration) (StreamPage, error) {
-	return s.readShared(ctx, c, t, streamRead{streamUser{c.Principal, t.ID}, offset, patience, true})
+// AwaitStream is ReadStream for a reader that has reached the end of the stream. It reserves no memory while it
+// waits for a record.
+func (s *Service) AwaitStream(ctx context.Context, c Caller, t *cluster.Topic, offset int64, maxWait time.Duration) (StreamPage, error) {
+	return s.readShared(ctx, c, t, streamRead{streamUser{c.Principal, t.ID}, offset, maxWait, true})
 }
 
-// fetchPage returns a page from the start of the batch that has the offset. All of that is in memory anyway.
-func (s *Service) fetchPage(ctx context.Context, c Caller, t *cluster.Topic, offset int64, patience time.Duration) (none StreamPage, _ error) {
+// fetchPage fetches a page that begins with the batch containing offset. It keeps that batch's earlier records,
+// because they are in memory anyway.
+func (s *Service) fetchPage(ctx context.Context, c Caller, t *cluster.Topic, offset int64, maxWait time.Duration) (none StreamPage, _ error) {
 	at := kmsg.NewFetchRequestTopicPartition()
 	at.FetchOffset, at.PartitionMaxBytes = offset, streamFetchBytes
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.IsolationLevel = fetchVersion, 1
-	req.MinBytes, req.MaxWaitMillis = 1, int32(patience.Milliseconds())
+	req.MinBytes, req.MaxWaitMillis = 1, int32(maxWait.Milliseconds())
 	req.Topics = []kmsg.FetchRequestTopic{{TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{at}}}
-	ctx, cancel := context.WithTimeout(ctx, patience+fetchAnswerWithin)
+	ctx, cancel := context.WithTimeout(ctx, maxWait+fetchResponseTimeout)
 	defer cancel()
 	resp, err := s.fetchAtLeader(ctx, c, req)
 	if err == nil {
@@ -111,7 +114,8 @@ func (s *Service) fetchPage(ctx context.Context, c Caller, t *cluster.Topic, off
 	return page, nil
 }
 
-// fetchAtLeader gives up when another node leads, because a silent one would never say so.
+// fetchAtLeader sends a fetch to the partition's leader. It aborts if leadership moves, because an unresponsive
+// former leader would never report that.
 func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	topic, partition := req.Topics[0].TopicID, req.Topics[0].Partitions[0].Partition
 	leader := inner(s).LeaderAddress(topic, partition)
@@ -128,7 +132,7 @@ func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRe
 		for leads := true; leads && wait.For(ctx, leaderCheckEvery); {
 			leads = inner(s).LeaderAddress(topic, partition) == leader
 		}
-		_ = conn.Close() // the request has its own result
+		_ = conn.Close() // this interrupts the request, which reports its own error
 		close(closed)
 	}()
 	defer func() {

@@ -14,15 +14,15 @@ import (
 	"github.com/fanfold/fanfold/internal/queue"
 )
 
-// The readers of a stream share what they can, if they have the same user. Those at the same offset share a fetch.
-// Otherwise each of the many consumers at the end would have its own long poll. Those within the same large batch
-// share its page, for as long as one of them has it. Otherwise each would have its own copy.
+// Readers of a stream that belong to the same user share work and memory. Readers at the same offset share a
+// fetch, so that many consumers at the end of the stream need only one long poll. Readers within the same large
+// batch share its page while any of them holds it, so that there is only one copy.
 
 const (
-	// leastFetchRoom is the room that a read has before it knows its page: a batch of the usual limit, as it is read and
-	// as it is passed on.
-	leastFetchRoom = 2 << 20
-	// sharePageFor is for how long a page gets further readers. Its records may be deleted meanwhile.
+	// minFetchReservation is the minimum that a read reserves before it knows the size of its page. It covers two
+	// copies of a batch at the default size limit: one as fetched, and one as delivered.
+	minFetchReservation = 2 << 20
+	// sharePageFor is how long new readers may join a page. It is limited because the page's records may be deleted from the log.
 	sharePageFor = 10 * time.Second
 )
 
@@ -35,22 +35,22 @@ type streamUser struct {
 // streamRead is what calls must have in common to share a fetch.
 type streamRead struct {
 	streamUser
-	offset   int64
-	patience time.Duration
-	atEnd    bool
+	offset  int64
+	maxWait time.Duration
+	atEnd   bool
 }
 
-// streamReads is what the reads of a node have in common.
+// streamReads holds the fetches and pages that a node's stream readers share.
 type streamReads struct {
-	// costs has the cost of the last page of each topic, by a byte of its id.
+	// costs holds the memory size of each topic's last page, indexed by one byte of the topic's id.
 	costs [256]atomic.Int64
 
 	mu       sync.Mutex
-	underWay map[streamRead]*sharedRead
-	pages    map[streamUser][]*heldPage // the large ones
+	inFlight map[streamRead]*sharedRead
+	pages    map[streamUser][]*heldPage // only pages that are large enough to share
 }
 
-// sharedRead is a fetch that is under way. If its first caller hangs up, it fails with [Unavailable] for all.
+// sharedRead is a fetch in progress. If its first caller disconnects, it fails with [Unavailable] for all callers.
 type sharedRead struct {
 	callers int // streamReads.mu guards it
 	done    chan struct{}
@@ -91,7 +91,7 @@ func (p *heldPage) leave() {
 	}
 }
 
-// hold returns a page that was just fetched, for its first reader.
+// hold registers a newly fetched page, and returns it for its first reader.
 func (all *streamReads) hold(key streamRead, page StreamPage, room *budget.Claim) StreamPage {
 	p := &heldPage{StreamPage: page, all: all, of: key.streamUser, room: room, fetched: time.Now(), readers: 1}
 	if page.cost >= streamFetchBytes {
@@ -102,7 +102,7 @@ func (all *streamReads) hold(key streamRead, page StreamPage, room *budget.Claim
 	return p.from(key.offset)
 }
 
-// find returns the page of another reader, if one has the offset.
+// find returns another reader's page that contains the offset, if there is one.
 func (all *streamReads) find(key streamRead) (none StreamPage, found bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -119,10 +119,10 @@ func (all *streamReads) find(key streamRead) (none StreamPage, found bool) {
 func (all *streamReads) join(key streamRead) (_ *sharedRead, first bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	read, found := all.underWay[key]
+	read, found := all.inFlight[key]
 	if !found {
 		read = &sharedRead{done: make(chan struct{})}
-		all.underWay[key] = read
+		all.inFlight[key] = read
 	}
 	read.callers++
 	return read, !found
@@ -136,15 +136,16 @@ func (all *streamReads) finish(key streamRead, read *sharedRead) {
 		p.readers += read.callers - 1
 	}
 	close(read.done)
-	delete(all.underWay, key)
+	delete(all.inFlight, key)
 }
 
-// abandon is for a caller that does not wait for the fetch of another. It returns false if that is finished.
+// abandon removes a caller from a shared fetch. It returns false if the fetch has already finished, in which case
+// the caller holds its page.
 func (all *streamReads) abandon(key streamRead, read *sharedRead) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	read.callers--
-	return all.underWay[key] == read
+	return all.inFlight[key] == read
 }
 
 func (s *Service) readShared(ctx context.Context, c Caller, t *cluster.Topic, key streamRead) (none StreamPage, _ error) {
@@ -153,7 +154,7 @@ func (s *Service) readShared(ctx context.Context, c Caller, t *cluster.Topic, ke
 	}
 	read, first := s.streamReads.join(key)
 	if first {
-		read.page, read.err = s.pageWithRoom(ctx, c, t, key)
+		read.page, read.err = s.findOrFetchPage(ctx, c, t, key)
 		s.streamReads.finish(key, read)
 		return read.page, read.err
 	}
@@ -168,19 +169,19 @@ func (s *Service) readShared(ctx context.Context, c Caller, t *cluster.Topic, ke
 	return read.page, read.err
 }
 
-// pageWithRoom finds a page in memory, or fetches it when there is room.
-func (s *Service) pageWithRoom(ctx context.Context, c Caller, t *cluster.Topic, key streamRead) (none StreamPage, _ error) {
+// findOrFetchPage finds a page in memory, or reserves memory and fetches it.
+func (s *Service) findOrFetchPage(ctx context.Context, c Caller, t *cluster.Topic, key streamRead) (none StreamPage, _ error) {
 	all, room := &s.streamReads, s.Memory.pages.Claim(budget.Owner{User: c.Principal.Name, Part: t.Name})
 	lastCost := &all.costs[t.ID[len(t.ID)-1]]
 	var need int64
 	if !key.atEnd {
-		need = max(leastFetchRoom, lastCost.Load()/4*5)
+		need = max(minFetchReservation, lastCost.Load()/4*5)
 	}
 	for {
 		if page, found := all.find(key); found {
 			room.Release()
 			s.gate.Charge(c, queue.OpSettle, page.bytes)
-			page.Pause = s.gate.Charge(c, queue.OpTake, 0) // as a fetch would say
+			page.Pause = s.gate.Charge(c, queue.OpTake, 0) // throttle the caller as a fetch would
 			return page, nil
 		}
 		if room.Bytes() < need {
@@ -189,7 +190,7 @@ func (s *Service) pageWithRoom(ctx context.Context, c Caller, t *cluster.Topic, 
 			}
 			continue // another reader may have fetched the page meanwhile
 		}
-		page, err := s.fetchPage(ctx, c, t, key.offset, key.patience)
+		page, err := s.fetchPage(ctx, c, t, key.offset, key.maxWait)
 		if len(page.Records) == 0 {
 			room.Release()
 			return page, err
@@ -198,6 +199,6 @@ func (s *Service) pageWithRoom(ctx context.Context, c Caller, t *cluster.Topic, 
 		if room.Try(page.cost) {
 			return all.hold(key, page, room), nil
 		}
-		need = page.cost // the page is dropped, and fetched again when there is room for it
+		need = page.cost // drop the page, and fetch it again once there is enough memory
 	}
 }

@@ -18,11 +18,11 @@ import (
 type (
 	// Worker is a worker of a queue.
 	Worker = register.Worker
-	// Workplace names a queue in the register of workers.
+	// Workplace is a queue's key in the register of workers.
 	Workplace = register.Queue
 )
 
-// WorkplaceOf returns the name of a queue that works.
+// WorkplaceOf returns a queue's key in the register. The queue must have a topic.
 func WorkplaceOf(e Entry) Workplace { return Workplace{Group: e.Group, Topic: e.Log.ID} }
 
 // SetConsumers adds the AMQP gateway to the register.
@@ -33,27 +33,28 @@ func (s *Service) Workers(ctx context.Context, queues []Workplace) register.Roll
 	return inner(s).Workers(ctx, queues)
 }
 
-// Idle returns for how long this node has seen no worker of a queue but those of AMQP, or [register.InUse].
+// Idle returns how long this node has seen no worker on a queue, ignoring AMQP consumers, or [register.InUse].
 func (s *Service) Idle(e Entry) time.Duration { return inner(s).Idle(WorkplaceOf(e)) }
 
-// Unheard returns the nodes that may have workers, beside this one and those that have answered. All the
-// rest has had none for at least idle.
+// Unheard returns the other nodes that are not in answered and may still have workers. Any remaining nodes have
+// had no workers for at least idle.
 func (s *Service) Unheard(answered []int32) (nodes []int32, idle time.Duration) {
 	return inner(s).Unheard(answered)
 }
 
-// HearsMajority reports whether this node hears a majority of the metadata's voters.
+// HearsMajority reports whether a majority of the metadata voters is reachable from this node.
 func (s *Service) HearsMajority() bool { return inner(s).HearsMajority() }
 
-// Alone returns for how long this node has heard no majority, or 0.
+// Alone returns how long this node has been cut off from the majority, or 0.
 func (s *Service) Alone() time.Duration { return inner(s).Presence.Alone() }
 
-// Missed returns for how long this node has stood still or been alone, in all. Others may have gone on without it.
+// Missed returns the total time for which this node has been frozen or cut off from the majority. Other nodes may
+// have continued without it.
 func (s *Service) Missed() time.Duration {
 	return s.Clock().Total(time.Now()) + inner(s).Presence.Missed()
 }
 
-// Clock returns the clock that stands still with the process.
+// Clock returns a clock that does not advance while the process is frozen.
 func (s *Service) Clock() *pauseclock.Clock { return inner(s).Clock() }
 
 // WallClock returns the node's source of wall-clock time.
@@ -62,9 +63,10 @@ func (s *Service) WallClock() *clock.Clock { return inner(s).WallClock() }
 // Now returns the node's wall-clock time.
 func (s *Service) Now() time.Time { return s.WallClock().Now() }
 
-// visit enters a call in the register. most is how many jobs it asks for, and name is the worker's name in a take.
+// visit records a call in the register of workers. most is how many jobs the call asks for, and name is the worker
+// name given in a take.
 func (s *Service) visit(c Caller, q lease.Queue, most int, name string) (register.Visit, register.Caller) {
-	product, _, _ := strings.Cut(c.Agent, " ") // AWS's libraries vary the rest from call to call
+	product, _, _ := strings.Cut(c.Agent, " ") // the AWS SDKs vary the rest of the User-Agent between calls
 	who := register.Caller{Protocol: c.Listener, User: c.Principal.Name, Name: register.CleanName(product), Address: c.Address.Addr().Unmap()}
 	who.GivenName = register.CleanName(name)
 	if c.WorkerID != "" {
@@ -74,7 +76,7 @@ func (s *Service) visit(c Caller, q lease.Queue, most int, name string) (registe
 	return inner(s).Register.Begin(Workplace{Group: q.Group, Topic: q.Topic.ID}, who, most), who
 }
 
-// takeAs is Leases.Take for a caller that the register lists.
+// takeAs calls Leases.Take, and records the caller in the register of workers.
 func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queue, take Take) (jobs []Job, err error) {
 	visit, who := s.visit(c, from, take.Max, take.Worker)
 	if e := s.Definitions().Queue(q); e.Works() && e.Closing && !e.Sealed { // it is about to be deleted as unused
@@ -84,7 +86,7 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 	take.Worker = workerName(who)
 	if err == nil {
 		var waiting *register.Wait
-		if !take.Look { // a caller that only looks would not start the jobs, so it is no idle worker
+		if !take.Look { // a caller that only inspects jobs does not count as an idle worker
 			waiting = inner(s).Register.BeginWait(Workplace{Group: from.Group, Topic: from.Topic.ID})
 		}
 		jobs, err = inner(s).Leases.Take(ctx, from, take)
@@ -93,7 +95,7 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 	if len(jobs) == 0 {
 		visit.End(0)
 	} else {
-		visit.End(s.lockOf(q, take.Visibility))
+		visit.End(s.lockDuration(q, take.Visibility))
 	}
 	return jobs, err
 }
@@ -109,27 +111,27 @@ func (s *Service) BeginMemoryWait(q Queue) (end func()) {
 	return func() { waiting.End(false) }
 }
 
-// settleAs is Leases.Settle for such a caller.
+// settleAs calls Leases.Settle, and records the caller in the register of workers.
 func (s *Service) settleAs(ctx context.Context, c Caller, q Queue, from lease.Queue, receipts []string, o Outcome) []error {
 	var holds time.Duration
 	if o.Verdict.Extends() {
-		holds = s.lockOf(q, o.Time)
+		holds = s.lockDuration(q, o.Time)
 	}
 	visit, _ := s.visit(c, from, 0, "")
 	defer visit.End(holds)
 	return inner(s).Leases.Settle(ctx, from, receipts, o)
 }
 
-// VisibilityOf returns the time-out of the jobs that a take has just got.
+// VisibilityOf returns the effective visibility timeout of a take.
 func (s *Service) VisibilityOf(q Queue, take Take) time.Duration {
 	if take.Visibility == StayVisible {
 		return 0
 	}
-	return s.lockOf(q, take.Visibility)
+	return s.lockDuration(q, take.Visibility)
 }
 
-// lockOf returns how long a lease lasts for which a caller has named a time, or 0.
-func (s *Service) lockOf(q Queue, named time.Duration) time.Duration {
+// lockDuration returns the requested lock duration if it is positive, and otherwise the queue's default.
+func (s *Service) lockDuration(q Queue, named time.Duration) time.Duration {
 	if named > 0 {
 		return named
 	}
@@ -154,7 +156,7 @@ func (s *Service) describeWorkers(ctx context.Context, entries []Entry, all []qu
 	}
 }
 
-// nameWorkers adds to a partition who has its locked runs. It keeps at most so many runs.
+// nameWorkers adds the worker of each locked run to a partition's description. most limits the number of runs that it keeps.
 func (s *Service) nameWorkers(ctx context.Context, e Entry, p *queuewire.Partition, most int) error {
 	v, err := queuewire.Decode(p.View)
 	if err != nil || !slices.ContainsFunc(v.Runs, func(r queuewire.Run) bool { return r.State == queuewire.Locked }) {

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// deletedWithin is how long WouldDelete waits for leaders. After that, a count is unknown.
-	deletedWithin = 6 * time.Second
-	// deletedTogether is how many queues and topics it counts at a time.
-	deletedTogether = 8
+	// deletionCountTimeout is how long WouldDelete waits for leaders. After that, a count is unknown.
+	deletionCountTimeout = 6 * time.Second
+	// maxParallelCounts is how many queues and topics WouldDelete counts concurrently.
+	maxParallelCounts = 8
 )
 
 // WouldDelete counts what EffectOf leaves out: the unfinished jobs of the queues that a change deletes or leaves without
 // a topic, and the records of the topics that it deletes. It returns nil for none. Call it only for a caller who may make the change.
 func (s *Service) WouldDelete(ctx context.Context, c Caller, before, after Definitions) *queuewire.Removals {
-	ctx, cancel := context.WithTimeout(ctx, deletedWithin)
+	ctx, cancel := context.WithTimeout(ctx, deletionCountTimeout)
 	defer cancel()
 	var gone []*queuewire.Removal
 	for was := range after.image.TopicsChangedSince(before.image) {
@@ -29,7 +29,7 @@ func (s *Service) WouldDelete(ctx context.Context, c Caller, before, after Defin
 	for _, e := range after.GoneSince(before) {
 		gone = append(gone, &queuewire.Removal{Topic: e.Topic, Group: e.Group})
 	}
-	wait.Each(gone, deletedTogether, func(r *queuewire.Removal) error {
+	wait.Each(gone, maxParallelCounts, func(r *queuewire.Removal) error {
 		s.countContents(ctx, before, r)
 		return nil
 	})
@@ -39,7 +39,7 @@ func (s *Service) WouldDelete(ctx context.Context, c Caller, before, after Defin
 			all = append(all, *r)
 		}
 	}
-	return s.summed(c, all)
+	return s.sumRemovals(c, all)
 }
 
 // countContents fills in the count of the queue or topic that r names.

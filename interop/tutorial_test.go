@@ -20,6 +20,11 @@ func TestTutorial(t *testing.T) {
 		term.follow(blocksOf(step))
 	}
 
+	// The production checklist uses the tutorial's cluster. Its first block creates users, and the rest back up.
+	checklist := readPage(t, "../operation/production.md")
+	backups := blocksOf(captures(t, checklist, `(?s)\n### Monitoring and backups\n(.*?)\n##`)[0])
+	term.follow(backups[:1])
+
 	firstJob := blocksOf(steps[5])
 	term.follow(firstJob[:1])
 	webServer := captures(t, steps[5], `--bind (\S+)`)[0]
@@ -31,11 +36,7 @@ func TestTutorial(t *testing.T) {
 		term.await("fanfold acl check "+denied+" topic emails", "no: ")
 	}
 	retryInConsole(t, term, steps[6])
-
-	// The production checklist continues with the tutorial's cluster.
-	checklist := readPage(t, "../operation/production.md")
-	term.follow(blocksOf(captures(t, checklist, `(?s)\n### Monitoring and backups\n(.*?)\n##`)[0]))
-
+	term.follow(backups[1:])
 	term.follow(blocksOf(steps[7]))
 
 	settings := captures(t, steps[8], "(?s)```properties\n(.*?)```")[0]

@@ -237,6 +237,7 @@ var notOurs = []string{
 	"job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
 	"fanfold.task", "fanfold.testing", "django.tasks", "context.attempt", // of tasks
 	"conf.d", "nginx.conf",
+	"a.example", "b.example", "c.example", "broker.example", "jobs.py", "web.py", "web.password", "mailer.password", // example hosts and files
 	"confirms.level", "fanfold.feature.level", // of the protocol between nodes, and of UpdateFeatures
 	"fanfold.id", "fanfold.origin", "fanfold.redriven", "fanfold.schedule", "fanfold.schedule.tick",
 	"aws.message.id", "aws.sender", "aws.trace", "fanfold.body.encoding",

@@ -86,7 +86,7 @@ func (a *access) refuse(op acl.Operation, kind acl.ResourceType, name string) er
 	a.srv.refused.Warn("refused by the ACLs", "principal", a.who.Principal.String(), "operation", acl.OperationName(op),
 		"resource", resource, "peer", a.client.peer())
 	a.client.audit(audit.Entry{Event: audit.Refused, Operation: acl.OperationName(op), Resource: resource})
-	return protocol.Errorf(refusals[kind], "%s may not do this: it needs the right to %s %s", host.Clip(a.who.Principal.String()), acl.OperationName(op), resource)
+	return protocol.Errorf(refusals[kind], "%s needs permission to %s %s", host.Clip(a.who.Principal.String()), acl.OperationName(op), resource)
 }
 
 // check returns nil, or the error of refuse.

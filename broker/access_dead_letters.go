@@ -47,7 +47,7 @@ type refuser func(*access, acl.Operation, acl.ResourceType, string) error
 // refuseDeadLetters returns the error for a change of the dead letters of a foreign queue. Only the logs name that queue.
 func (a *access) refuseDeadLetters(topic string, foreign queuewire.Queue, refuse refuser) error {
 	_ = refuse(a, acl.Delete, acl.Group, foreign.Group)
-	return protocol.Errorf(kerr.GroupAuthorizationFailed, "%s may not do this: topic %s gets the dead letters of a queue that this user may not purge; purge only the dead letters of your own queue",
+	return protocol.Errorf(kerr.GroupAuthorizationFailed, "%s is not authorized: topic %s receives the dead letters of a queue that this user may not purge; purge only the dead letters of your own queue",
 		host.Clip(a.who.Principal.String()), topic)
 }
 

@@ -61,7 +61,7 @@ func (a *access) checkDeadLetterTopic(ctx context.Context, group string, ops []c
 		if err := a.check(acl.Read, acl.Topic, source); err != nil && a.may(acl.Describe, acl.Topic, source) {
 			return err
 		} else if err != nil {
-			return protocol.Errorf(kerr.TopicAuthorizationFailed, "to name a dead-letter topic, %s needs the right to read all topics of group %s", host.Clip(a.who.Principal.String()), host.Clip(group))
+			return protocol.Errorf(kerr.TopicAuthorizationFailed, "to set a dead-letter topic, %s needs permission to read all topics of group %s", host.Clip(a.who.Principal.String()), host.Clip(group))
 		}
 	}
 	return nil
@@ -114,5 +114,5 @@ func (a *access) hideAdvice(g *kmsg.DescribeShareGroupOffsetsResponseGroup) {
 	}
 	g.UnknownTags = kmsg.Tags{}
 	fillError(&g.ErrorCode, &g.ErrorMessage, protocol.Errorf(kerr.TopicAuthorizationFailed,
-		"for advice, %s needs the right to describe all topics of the group", host.Clip(a.who.Principal.String())))
+		"to get scaling advice, %s needs permission to describe all topics of the group", host.Clip(a.who.Principal.String())))
 }

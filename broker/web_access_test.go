@@ -67,9 +67,9 @@ func TestHTTPAccess(t *testing.T) {
 		{"/healthz", "", "", "", 200, "ok"},
 		{"/metrics", "", "", "", 401, "needs a login"},
 		{"/metrics", "alice", "secret", "", 200, `fanfold_certificate_expiry_seconds{listener="HTTP"}`},
-		{"/metrics", "alice", "wrong", "", 401, "not this password"},
-		{"/metrics", "nobody", "secret", "", 401, "not this password"},
-		{"/metrics", "bob", "other", "", 403, "right to describe the cluster"},
+		{"/metrics", "alice", "wrong", "", 401, "wrong user name or password"},
+		{"/metrics", "nobody", "secret", "", 401, "wrong user name or password"},
+		{"/metrics", "bob", "other", "", 403, "permission to describe the cluster"},
 		{"/v1/groups/g/advice", "", "", "", 401, "needs a login"},
 		{"/metrics", "", "", ca.Issue(t, pkix.Name{CommonName: "prometheus"}), 200, ""},
 	} {

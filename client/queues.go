@@ -253,7 +253,7 @@ func (c *Client) Advice(ctx context.Context, group string) (Advice, error) {
 	var a Advice
 	g, err := c.describeGroup(ctx, c.groups, asked)
 	if err == nil {
-		err = errors.New("these brokers give none")
+		err = errors.New("these brokers do not provide scaling advice (Fanfold 0.5 or later is required)")
 		if text := queuewire.AdviceOf(&g.UnknownTags); text != nil {
 			err = json.Unmarshal(text, &a)
 		}

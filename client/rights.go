@@ -12,11 +12,11 @@ import (
 func withRight(err error, operation, topic, group string) error {
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return fmt.Errorf("the user needs the right to %s topic %s: %w", operation, topic, kerr.TopicAuthorizationFailed)
+		return fmt.Errorf("the user needs permission to %s topic %s: %w", operation, topic, kerr.TopicAuthorizationFailed)
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
-		return fmt.Errorf("the user needs the right to read group %s: %w", group, kerr.GroupAuthorizationFailed)
+		return fmt.Errorf("the user needs permission to read group %s: %w", group, kerr.GroupAuthorizationFailed)
 	case errors.Is(err, kerr.ClusterAuthorizationFailed) && operation == "write": // it may write nowhere, and gets no producer id
-		return fmt.Errorf("the user needs the right to write topic %s: %w", topic, err)
+		return fmt.Errorf("the user needs permission to write topic %s: %w", topic, err)
 	}
 	return err
 }

@@ -79,7 +79,7 @@ func AckAllWith(ctx context.Context, done []*Message, results ...Message) (err e
 	}
 	err = t.run(ctx, c, done, results)
 	if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-		err = fmt.Errorf("%w; the user needs the right to write transactional-id %s*", err, strings.TrimSuffix(t.id, t.unique))
+		err = fmt.Errorf("%w; the user needs permission to write transactional-id %s*", err, strings.TrimSuffix(t.id, t.unique))
 	}
 	c.transactors.giveBack(t)
 	return err

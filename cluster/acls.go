@@ -67,7 +67,7 @@ func (c *CreateACLs) validate(i *Image) error {
 		}
 	}
 	if n := i.NumACLs() + len(c.Rules); n > maxACLs {
-		return protocol.Errorf(kerr.PolicyViolation, "the cluster would have %d ACLs, and at most %d are allowed: rules for prefixes or for User:* replace many", n, maxACLs)
+		return protocol.Errorf(kerr.PolicyViolation, "the cluster would have %d ACLs, and at most %d are allowed: use prefixes or User:* to combine rules", n, maxACLs)
 	}
 	return nil
 }

@@ -36,9 +36,9 @@ func TestApplyAsksBeforeItLocksItsUserOut(t *testing.T) {
 	t.Parallel()
 	apply := applyAsUser(t, "[{allow: alter, cluster: true}]")
 	const revoking = "users: [{name: ci, acls: []}]"
-	fail(t, exitFailed, "your own right", revoking, apply...)
+	fail(t, exitFailed, "your own permission", revoking, apply...)
 	succeed(t, "users: [{name: ci, acls: [{allow: all, cluster: true}]}]", apply...)
-	fail(t, exitFailed, "your own right", revoking, apply...)
+	fail(t, exitFailed, "your own permission", revoking, apply...)
 	succeed(t, revoking, append(apply, "--yes")...)
 }
 

@@ -14,7 +14,7 @@ func TestRisksSetNoExitStatus(t *testing.T) {
 	t.Parallel()
 	threeNodes(t)
 	want(t, succeed(t, "", "cluster", "status"), "state       well\n", "risks       1\n",
-		"Risks:\n  fewer than three replicas: without node 1 or 2, partitions of clicks would be offline\n    → give them three: fanfold cluster protect\n")
+		"Risks:\n  fewer than three replicas: without node 1 or 2, partitions of clicks would be offline\n    → give them three replicas: fanfold cluster protect\n")
 	fail(t, exitFailed, "the cluster is well, and has 1 risk", "", "cluster", "status", "--strict")
 	status := decode[admin.Status](t, succeed(t, "", "cluster", "status", "-o", "json"))
 	if r := status.Risks[0]; status.Safe || r.Kind != risk.FewReplicas || !slices.Equal(r.Topics, []string{"clicks"}) || !slices.Equal(r.Nodes, []int32{1, 2}) {
@@ -77,7 +77,7 @@ func TestReplicaInSyncAndFarBehind(t *testing.T) {
 	r := fanfold(t, "", "cluster", "status")
 	want(t, r.stderr, "the cluster is not well: 1 problem")
 	want(t, r.stdout, "behind      node 3 is 1.2 GiB behind in 1 replica; it copies 150.0 MiB/s, and needs about 20s\n",
-		"→ they catch up by themselves in about 20s", "without node 1 or 2, partitions of live would wait for a replica to catch up")
+		"→ the replicas will catch up in about 20s", "without node 1 or 2, partitions of live would wait for a replica to catch up")
 	fail(t, exitFailed, "too few replicas in sync: live:0; node 3 is 1.2 GiB behind", "", "cluster", "can-stop", "2")
 	succeed(t, "", "cluster", "can-stop", "3", "--strict")
 	want(t, succeed(t, "", "topic", "describe", "live"), "it copies 150.0 MiB/s")
@@ -86,7 +86,7 @@ func TestReplicaInSyncAndFarBehind(t *testing.T) {
 	want(t, fanfold(t, "", "cluster", "status").stdout, "in about 20m", "leader.replication.throttled.rate is 1.0 MiB/s",
 		"fanfold config alter 1 2 3 --delete-config leader.replication.throttled.rate")
 	behind(risk.Progress{Bytes: 1200 << 20, Rate: 60 << 20, Gain: -30 << 20})
-	want(t, fanfold(t, "", "cluster", "status").stdout, "it copies 60.0 MiB/s, and does not gain\n", "→ node 3 copies no faster than clients write")
+	want(t, fanfold(t, "", "cluster", "status").stdout, "it copies 60.0 MiB/s, and is not catching up\n", "→ node 3 copies no faster than clients write")
 	behind(risk.Progress{Bytes: 20 << 20, Rate: 60 << 20, Gain: 50 << 20})
 	succeed(t, "", "cluster", "status", "--strict")
 }
@@ -138,8 +138,8 @@ func TestSlowNode(t *testing.T) {
 	s.Unlock()
 	r := fanfold(t, "", "cluster", "status")
 	want(t, r.stderr, "1 problem")
-	want(t, r.stdout, "answers the other nodes a second late or more", "without node 1 or 2, the metadata and partitions of orders would wait")
-	fail(t, exitFailed, "node 3 answers late", "", "cluster", "can-stop", "1")
+	want(t, r.stdout, "takes a second or more to respond to the other nodes", "without node 1 or 2, the metadata and partitions of orders would wait")
+	fail(t, exitFailed, "node 3 responds slowly", "", "cluster", "can-stop", "1")
 	succeed(t, "", "cluster", "can-stop", "3", "--strict")
 
 	s.Lock()
@@ -155,7 +155,7 @@ func TestForgottenRack(t *testing.T) {
 	s.nodes[1].rack = "a"
 	s.nodes[2].rack = "b"
 	s.Unlock()
-	want(t, succeed(t, "", "cluster", "status"), "risks       1\n", "node 3 is without a rack, and the others have one")
+	want(t, succeed(t, "", "cluster", "status"), "risks       1\n", "node 3 is without a rack, unlike the other nodes")
 }
 
 func TestNodeWithoutSeeds(t *testing.T) {

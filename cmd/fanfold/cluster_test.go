@@ -51,8 +51,8 @@ func TestClusterWithANodeDown(t *testing.T) {
 	}
 	want(t, r.stdout, "state       3 problems\n", "nodes       2 of 3 up\n", "no sign of 2\n", "4 of 2 topics, 11 replicas: 1 offline, 3 under-replicated\n",
 		"  node 2 (127.0.0.1:", ") is down; it holds 4 replicas\n    → start it again; if it never comes back: fanfold cluster recover\n",
-		"1 partition has no leader, neither read nor written: clicks:0: node 2 is down\n",
-		"3 partitions are under-replicated: orders:0-2: node 2 is down\n    → see the node that is down\n")
+		"1 partition has no leader, so reads and writes fail: clicks:0: node 2 is down\n",
+		"3 partitions are under-replicated: orders:0-2: node 2 is down\n    → start or replace the node that is down\n")
 	r = fanfold(t, "", "cluster", "status", "-o", "json")
 	status := decode[admin.Status](t, r.stdout)
 	if status.Well || len(status.Problems) != 3 || len(status.Offline) != 1 || status.UnderReplicated[0].Missing[0].Why != "the node is down" {
@@ -70,7 +70,7 @@ func TestClusterWithoutAMajorityOfTheMetadata(t *testing.T) {
 	s.kill(2)
 	s.kill(3)
 	r := fanfold(t, "", "cluster", "status")
-	want(t, r.stdout, "1 of 3 voters of the metadata answer, no majority\n")
+	want(t, r.stdout, "only 1 of 3 metadata voters responded, so there is no majority\n")
 	s.Lock()
 	s.leader = -1
 	s.Unlock()
@@ -132,7 +132,7 @@ func TestClusterThatWaitsForANewReplica(t *testing.T) {
 	s.Unlock()
 	r := fanfold(t, "", "cluster", "status")
 	want(t, r.stdout, "state       1 problem\n",
-		"1 partition refuses writes with acks=all: needy:0: new replicas are on their way, until then fewer are in sync than min.insync.replicas asks for\n    → watch them: fanfold cluster reassign --watch\n")
+		"1 partition refuses writes with acks=all: needy:0: until the new replicas have caught up, fewer are in sync than min.insync.replicas requires\n    → watch them: fanfold cluster reassign --watch\n")
 	status := decode[admin.Status](t, fanfold(t, "", "cluster", "status", "-o", "json").stdout)
 	if len(status.TooFewInSync) != 1 || !status.TooFewInSync[0].TooFewSync {
 		t.Errorf("%+v", status)
@@ -186,7 +186,7 @@ func TestClusterNotes(t *testing.T) {
 	p.replicas, p.adding, p.removing, p.sizes[3] = []int32{1, 3, 2}, []int32{3}, []int32{2}, 1<<19
 	s.Unlock()
 	r := fanfold(t, "", "cluster", "status")
-	want(t, r.stdout, "its disk is 98% full, 2.0 GiB are free\n", "its disk: ", "node 3 is draining", "1 partition is led by another than the first",
+	want(t, r.stdout, "its disk is 98% full, 2.0 GiB are free\n", "its disk: ", "node 3 is draining", "1 partition is not led by the preferred replica",
 		"moving      1 partition, 512.0 KiB of 1.0 MiB (50%)\n", "2 problems\n")
 	want(t, succeed(t, "", "cluster", "nodes"), "draining  voter", "its disk is 98% full")
 }

@@ -259,7 +259,7 @@ func TestExportOfAPartSaysSo(t *testing.T) {
 	n.wantTaken(n.declareOverAMQP("mine", nil), n.declareOverAMQP("payroll", nil))
 	n.Allow("other", acl.All, acl.Topic, "payroll")
 	n.Allow("ANONYMOUS", acl.Describe, acl.Cluster, "kafka-cluster")
-	fail(t, exitFailed, "a part would pass for the whole", "", "export")
+	fail(t, exitFailed, "a partial export could be mistaken for a complete one", "", "export")
 	exported, _, _ := strings.Cut(succeed(t, "", "export", "--partial"), "\nusers:") // the ACLs name the topic
 	want(t, exported, "name: mine", "# some topics are left out", "# the part cluster is left out", "# the part quotas is left out")
 	if strings.Contains(exported, "payroll") {

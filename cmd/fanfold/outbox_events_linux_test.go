@@ -211,6 +211,6 @@ func TestOutboxRelayWithoutRightsHandsOver(t *testing.T) {
 	s.awaitPage(s.relay(), "/readyz", "200 standby")
 	s.sql("INSERT INTO @ (topic, value) VALUES ('@', 'one')")
 	s.awaitEmpty()
-	want(t, wrong.Stderr(), "needs the right to write")
+	want(t, wrong.Stderr(), "needs permission to write")
 	s.wantValues("@", "one")
 }

@@ -101,7 +101,7 @@ func TestQueueManagement(t *testing.T) {
 	}
 
 	fail(t, exitUsage, "needs both", "", "queue", "purge", "q", "--offset", "2")
-	fail(t, exitFailed, "has not begun with partition 7", "", "queue", "purge", "q", "--offset", "2", "--partition", "7")
+	fail(t, exitFailed, "has not started reading partition 7", "", "queue", "purge", "q", "--offset", "2", "--partition", "7")
 }
 
 // TestQueueRewind has a queue begin anew, but not under its workers.

@@ -44,8 +44,8 @@ func (s *securedServer) may(user, command string) string {
 
 func (s *securedServer) lacks(user, command, right string) {
 	s.test.Helper()
-	if r := fanfold(s.test, "job", s.as(user, command)...); r.status != exitFailed || !strings.Contains(r.stderr, "needs the right to "+right) {
-		s.test.Errorf("%s as %s: status %d, stderr %q; want the right to %s", command, user, r.status, r.stderr, right)
+	if r := fanfold(s.test, "job", s.as(user, command)...); r.status != exitFailed || !strings.Contains(r.stderr, "needs permission to "+right) {
+		s.test.Errorf("%s as %s: status %d, stderr %q; want permission to %s", command, user, r.status, r.stderr, right)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestLibraryWithTheRightsOfAWorker(t *testing.T) {
 	t.Cleanup(func() { _ = c.Close() })
 	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()
-	if err := c.Publish(ctx, client.Message{Topic: "orders"}); err == nil || !strings.Contains(err.Error(), "the right to write topic orders") {
+	if err := c.Publish(ctx, client.Message{Topic: "orders"}); err == nil || !strings.Contains(err.Error(), "permission to write topic orders") {
 		t.Errorf("publish without the right: %v", err)
 	}
 	err = c.Subscribe(ctx, "orders", func(ctx context.Context, m *client.Message) error {

@@ -36,7 +36,7 @@ func TestQueueCreateOnRecords(t *testing.T) {
 	want(t, succeed(t, "", "queue", "create", "t", "-c", "fanfold.drain.ms=8h"), "jobs          3, from", "fanfold.drain.ms = 28800000", "fanfold.delivery.paced = true")
 	want(t, succeed(t, "", "queue", "create", "t", "--from", "end"), "--from does not count")
 	want(t, succeed(t, "", "queue", "create", "t", "--backoff", "1d"), "fanfold.retry.backoff.max.ms = 86400000", "is raised to 1d")
-	fail(t, exitFailed, "longer than the longest", "", "queue", "create", "t", "--max-backoff", "1h")
+	fail(t, exitFailed, "longer than the maximum", "", "queue", "create", "t", "--max-backoff", "1h")
 	fail(t, exitFailed, "do not know the config fanfold.colour", "", "queue", "create", "t", "-c", "fanfold.colour=red")
 	fail(t, exitUsage, "in the future", "", "queue", "create", "t", "--from", "+1h")
 	fail(t, exitFailed, "given twice", "", "queue", "create", "t", "--backoff", "1s", "-c", "fanfold.retry.backoff.ms=2s")
@@ -98,7 +98,7 @@ func TestQueueSaysWhyItStandsStill(t *testing.T) {
 	succeed(t, "", "queue", "create", "full", "-c", "share.partition.max.record.locks=100", "-c", "fanfold.delivery.paced=false")
 	succeed(t, strings.Repeat("job\n", 150), "produce", "full")
 	client(kgo.ConsumeTopics("full"), kgo.ShareGroup("full")).PollFetches(t.Context())
-	says("full", "the 100 jobs that may be locked")
+	says("full", "the limit of 100 locked jobs")
 	want(t, succeed(t, "", "queue", "list", "full"), "lock limit reached")
 
 	succeed(t, "", "queue", "create", "bad")

@@ -58,7 +58,7 @@ func TestQueueCreate(t *testing.T) {
 	if *q.Ready != 3 || *q.Locked != 0 || len(q.Partitions) != 2 || q.DeadTopic != "dlq.emails" || *q.Dead != 0 || q.Oldest == nil || len(q.Advice) != 1 {
 		t.Errorf("%+v", q)
 	}
-	want(t, succeed(t, "", "queue", "describe", "emails"), "3 records ready, and there are no workers", "fanfold queue work emails --exec")
+	want(t, succeed(t, "", "queue", "describe", "emails"), "3 jobs ready, and there are no workers", "fanfold queue work emails --exec")
 	if l := decode[[]admin.QueueState](t, succeed(t, "", "queue", "list", "em*", "-o", "json")); len(l) != 1 || *l[0].Ready != 3 {
 		t.Errorf("%+v", l)
 	}

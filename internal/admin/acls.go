@@ -72,7 +72,7 @@ func CreateACLs(ctx context.Context, c *Client, rules []acl.Rule) error {
 func aclHint(err error) error {
 	switch {
 	case errors.Is(err, kerr.SecurityDisabled):
-		return fmt.Errorf("ACLs are off: everybody may do everything; set authorizer.class.name=StandardAuthorizer and super.users on all brokers, and restart them (%w)", kerr.SecurityDisabled)
+		return fmt.Errorf("ACLs are off: all operations are allowed; set authorizer.class.name=StandardAuthorizer and super.users on all brokers, and restart them (%w)", kerr.SecurityDisabled)
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return err
 	}
@@ -167,7 +167,7 @@ type CheckedACL struct {
 func CheckACL(ctx context.Context, c *Client, who acl.Asker, op acl.Operation, kind acl.ResourceType, name string) (*CheckedACL, error) {
 	rules, err := ListACLs(ctx, c, EveryACL())
 	if errors.Is(err, kerr.SecurityDisabled) {
-		return &CheckedACL{Allowed: true, Reason: "ACLs are off: everybody may do everything"}, nil
+		return &CheckedACL{Allowed: true, Reason: "ACLs are off: all operations are allowed"}, nil
 	}
 	if err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ func deadTargetsOf(ctx context.Context, c *Client, q Queue, user string) (dead d
 	if name != "" && !d.Routed {
 		dead.covered = []string{name}
 		if len(d.RoutedTo) > 0 { // only a caller who may alter the cluster learns who else uses them
-			dead.gaps = []string{fmt.Sprintf("the role may not cover the dead letters of %s: AMQP routes them, and only a user who may alter the cluster can see whether others use the same queues", q)}
+			dead.gaps = []string{fmt.Sprintf("the role might not cover the dead letters of %s: AMQP routes them, and only a user who may alter the cluster can see whether others use the same queues", q)}
 		}
 		return dead, nil
 	}

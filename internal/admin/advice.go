@@ -16,7 +16,7 @@ import (
 )
 
 // errNoAdvice says that a broker does not know the question.
-var errNoAdvice = errors.New("its coordinator gives no advice (Fanfold 0.5 or later is required)")
+var errNoAdvice = errors.New("its coordinator does not provide scaling advice (Fanfold 0.5 or later is required)")
 
 // AdviseGroups returns how many consumers groups need, in the order of the names.
 func AdviseGroups(ctx context.Context, c *Client, names []string) ([]advice.Advice, Failures, error) {
@@ -36,7 +36,7 @@ func AdviseGroups(ctx context.Context, c *Client, names []string) ([]advice.Advi
 		return nil, nil, err
 	}
 	if !served[int16(kmsg.DescribeShareGroupOffsets)] {
-		return nil, nil, errors.New("these brokers give no advice (Fanfold 0.5 or later is required)")
+		return nil, nil, errors.New("these brokers do not provide scaling advice (Fanfold 0.5 or later is required)")
 	}
 	resp, err := req.RequestWith(ctx, reading{c})
 	if err != nil {
@@ -93,7 +93,7 @@ func AdviseQueues(ctx context.Context, c *Client, queues []Queue) ([]advice.Advi
 		len(all) == 1 && (all[0].Type != TypeShare || len(all[0].Topics) > 0 && !slices.Contains(all[0].Topics, q.Topic)) {
 		_, err := FindQueue(ctx, c, q) // it says what there is instead
 		if err == nil && len(all) == 1 {
-			all[0].Text = fmt.Sprintf("This leaves out topic %s, which is paused or which no member reads. %s", q.Topic, all[0].Text)
+			all[0].Text = fmt.Sprintf("This advice excludes topic %s, which is paused or has no consumers. %s", q.Topic, all[0].Text)
 		}
 		return all, failures, err
 	}

@@ -82,7 +82,7 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 		case !other.Up:
 			causes = append(causes, fmt.Sprintf("node %d is down", other.ID))
 		case other.slow:
-			causes = append(causes, fmt.Sprintf("node %d answers late", other.ID))
+			causes = append(causes, fmt.Sprintf("node %d responds slowly", other.ID))
 		case len(other.noRoom) > 0:
 			causes = append(causes, fmt.Sprintf("node %d has a full disk", other.ID))
 		default:
@@ -100,7 +100,7 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 		}
 	}
 	if slices.ContainsFunc(groups, func(g *risk.Group) bool { return g.Target != nil }) {
-		causes = append(causes, "replicas are being moved, and new ones may get their votes at any time (fanfold cluster reassign --watch, or --cancel)")
+		causes = append(causes, "replicas are being moved, and new ones may become voters at any time (fanfold cluster reassign --watch, or --cancel)")
 	}
 	return causes
 }
@@ -130,9 +130,9 @@ func (v *Cluster) lastingHarm(o risk.Outcome) []Finding {
 		return stopped(o, func(s risk.Stop) bool { return !s.Early && s.Effect == effect })
 	}
 	offline := with(risk.Offline)
-	fix, votersFix := "give them three replicas: "+protectCommand, "wait until three nodes vote: fanfold cluster status"
+	fix, votersFix := "give them three replicas: "+protectCommand, "wait until the metadata has three voters: fanfold cluster status"
 	if len(v.nodes) < risk.Copies {
-		fix = "a cluster needs three nodes to go on without one"
+		fix = "a cluster needs three nodes to stay available while one is stopped"
 		votersFix = fix
 	}
 	if list := partitionsOf(offline); len(list) > 0 {

@@ -37,7 +37,7 @@ func (s Speed) text() string {
 	case s.Rate == nil:
 		return ""
 	case s.SecondsLeft == nil:
-		return fmt.Sprintf("; it copies %s/s, and does not gain", units.FormatBytes(*s.Rate))
+		return fmt.Sprintf("; it copies %s/s, and is not catching up", units.FormatBytes(*s.Rate))
 	}
 	return fmt.Sprintf("; it copies %s/s, and needs about %s", units.FormatBytes(*s.Rate), units.FormatAge(*s.SecondsLeft*1000))
 }
@@ -108,8 +108,8 @@ func (s *Status) catchUpAdvice(v *Cluster, u *UnhealthyPartition) string {
 		}
 		left = max(left, *c.SecondsLeft)
 	}
-	advice := "they catch up by themselves in about " + units.FormatAge(left*1000)
-	return advice + cmp.Or(v.limitAdvice(left), "; see how far: "+details)
+	advice := "the replicas will catch up in about " + units.FormatAge(left*1000)
+	return advice + cmp.Or(v.limitAdvice(left), "; see their progress: "+details)
 }
 
 // copyLimit is a node's value of a config that limits copying.

@@ -361,9 +361,9 @@ func (v *Cluster) gatherDisks(ctx context.Context, c *Client, partitions ...Topi
 // noAnswer describes a node that is up and does not answer.
 func noAnswer(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return "it gives no answer within " + askTimeout.String()
+		return "it did not respond within " + askTimeout.String()
 	}
-	return "it gives no answer: " + RootCause(err)
+	return "it is not responding: " + RootCause(err)
 }
 
 func (n *Node) takeDisks(resp *kmsg.DescribeLogDirsResponse) {

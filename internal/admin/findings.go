@@ -57,7 +57,7 @@ func (n *Node) findings() []finding.Finding {
 		return f.Source == finding.Disk && f.Severity == finding.Problem
 	})
 	if n.Problem != "" && !explained {
-		noticed = append(noticed, finding.Finding{Severity: finding.Problem, Source: finding.Cluster, What: n.Problem, Fix: "look at its log and its process"})
+		noticed = append(noticed, finding.Finding{Severity: finding.Problem, Source: finding.Cluster, What: n.Problem, Fix: "check that its process is running, and read its log"})
 	}
 	if !n.reportsFindings {
 		noticed = append(noticed, finding.OfDisk("its disk", count(n.Disk), count(n.Free), nil)...)

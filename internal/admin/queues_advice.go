@@ -38,7 +38,7 @@ func Remedy(s *QueueState, f jobs.Finding) string {
 	q := s.Key().Args()
 	switch f.Kind {
 	case jobs.WithoutTopic:
-		return fmt.Sprintf("make a new queue with: fanfold queue create %s; or delete this one with: fanfold queue delete %[1]s", q)
+		return fmt.Sprintf("create a new queue with: fanfold queue create %s; or delete this one with: fanfold queue delete %[1]s", q)
 	case jobs.Paused:
 		if s.Push != nil && s.Push.Problem != "" {
 			return "fix the problem with its push first, and then resume it with: fanfold queue resume " + q
@@ -49,15 +49,15 @@ func Remedy(s *QueueState, f jobs.Finding) string {
 	case jobs.OnMirror:
 		return "when the source's producers and workers have stopped, run: fanfold mirror promote " + s.Topic
 	case jobs.UnheardNodes:
-		return "look at them with: fanfold cluster status"
+		return "check the nodes with: fanfold cluster status"
 	case jobs.NoWorkers:
-		return "work with: fanfold queue work " + q + " --exec COMMAND"
+		return "start a worker with: fanfold queue work " + q + " --exec COMMAND"
 	case jobs.LockLimit:
-		return fmt.Sprintf("raise that with: fanfold queue create %s -c %s=NUMBER", q, setting.MaxLocks)
+		return fmt.Sprintf("raise the limit with: fanfold queue create %s -c %s=NUMBER", q, setting.MaxLocks)
 	case jobs.Transaction:
 		return "find it with: fanfold transaction list"
 	case jobs.KeyOrder, jobs.Limited:
-		return "see which with: fanfold queue peek " + q
+		return "list the jobs with: fanfold queue peek " + q
 	case jobs.KeptOnDisk:
 		return "see them with: fanfold queue peek " + q
 	case jobs.DeadQueueMissing:
@@ -65,18 +65,18 @@ func Remedy(s *QueueState, f jobs.Finding) string {
 	case jobs.DeadTopicMissing:
 		return "create it with: fanfold queue create " + q
 	case jobs.DeadJobs:
-		return fmt.Sprintf("see why with: fanfold queue peek %s --state dead; have them worked on again with: fanfold queue redrive %[1]s", q)
+		return fmt.Sprintf("see why with: fanfold queue peek %s --state dead; retry them with: fanfold queue redrive %[1]s", q)
 	case jobs.Failing, jobs.Retrying:
 		if s.Retrying == nil || *s.Retrying == 0 {
 			return f.Told
 		}
 		return fmt.Sprintf("see why with: fanfold queue peek %s --state retrying", q)
 	case jobs.NoDeadTopic:
-		return fmt.Sprintf("give it one with: fanfold queue create %s --dead-letters dlq.%s", q, s.Topic)
+		return fmt.Sprintf("add one with: fanfold queue create %s --dead-letters dlq.%s", q, s.Topic)
 	case jobs.NotKept, jobs.DeadNotKept:
 		return "keep them with: fanfold queue create " + q
 	case jobs.BackoffCut:
-		return fmt.Sprintf("raise that with: fanfold queue create %s --max-backoff %s", q, units.FormatMillis(s.AllConfigs.Number(setting.Backoff)))
+		return fmt.Sprintf("raise the limit with: fanfold queue create %s --max-backoff %s", q, units.FormatMillis(s.AllConfigs.Number(setting.Backoff)))
 	}
 	return f.Told
 }

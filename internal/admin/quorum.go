@@ -112,7 +112,7 @@ func (v *Cluster) askQuorum(ctx context.Context, c *Client, req *kmsg.DescribeQu
 			return kresp.(*kmsg.DescribeQuorumResponse), nil
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			return nil, fmt.Errorf("node %d finds nobody who knows it within %s", n.ID, quorumTimeout)
+			return nil, fmt.Errorf("node %d could not reach the metadata leader within %s", n.ID, quorumTimeout)
 		}
 		err = fmt.Errorf("node %d: %s", n.ID, RootCause(err))
 	}

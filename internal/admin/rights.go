@@ -30,7 +30,7 @@ func MayOnCluster(ctx context.Context, c *Client, op kmsg.ACLOperation) (bool, e
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	return err == nil && !lacks(resp.ClusterAuthorizedOperations, op), c.Explain(ctx, "ask for the rights to the cluster", err)
+	return err == nil && !lacks(resp.ClusterAuthorizedOperations, op), c.Explain(ctx, "check permissions on the cluster", err)
 }
 
 // topicsWithout returns those of the topics for which the brokers say that the client lacks a right.

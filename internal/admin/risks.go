@@ -84,12 +84,12 @@ func (r *Risk) explain(c *risk.Cluster, found risk.Risk) {
 				ids = append(ids, n.ID)
 			}
 		}
-		r.What = AreNodes(ids) + " without a rack, and the others have one: it is not known what the loss of a rack would stop"
+		r.What = AreNodes(ids) + " without a rack, unlike the other nodes, so the effect of losing a rack is unknown"
 		r.Fix = "start every node with --rack, or none"
 		return
 	case risk.FewReplicas:
 		cause = "fewer than three replicas"
-		r.Fix = "give them three: " + protectCommand
+		r.Fix = "give them three replicas: " + protectCommand
 	case risk.FewRacks:
 		cause = "the nodes are in fewer than three racks"
 		r.Fix = "add nodes until there are three racks, and then: " + protectCommand
@@ -106,7 +106,7 @@ func (r *Risk) explain(c *risk.Cluster, found risk.Risk) {
 	case risk.Moving:
 		effect = found.Effect
 		cause = "replicas are being moved"
-		r.Fix = "wait until they have arrived: fanfold cluster reassign --watch"
+		r.Fix = "wait until the moves have finished: fanfold cluster reassign --watch"
 	case risk.Degraded:
 		effect = found.Effect
 		cause = "other replicas are not ready"
@@ -118,7 +118,7 @@ func (r *Risk) explain(c *risk.Cluster, found risk.Risk) {
 	}
 	if r.Metadata && isPlacement(r.Kind) {
 		cause = strings.Replace(cause, "replicas", "voters", 1)
-		r.Fix = "the votes move by themselves, so start the nodes that are down"
+		r.Fix = "metadata voters are reassigned automatically, so start the nodes that are down"
 	}
 	r.What = fmt.Sprintf("%s: without %s, %s", cause, r.failure(), r.harm(effect))
 }

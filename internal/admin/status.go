@@ -64,7 +64,7 @@ func (s *Status) judgeNodes(v *Cluster) {
 			continue
 		}
 		if n.slow {
-			s.problem("give it more CPU or fewer partitions, or check its network", "node %d (%s) answers the other nodes a second late or more", n.ID, n.Address)
+			s.problem("give it more CPU or fewer partitions, or check its network", "node %d (%s) takes a second or more to respond to the other nodes", n.ID, n.Address)
 		}
 	}
 }
@@ -89,9 +89,9 @@ func (s *Status) judgePartitions(v *Cluster) {
 	for _, group := range byReason(v, s.Offline) {
 		fix := "start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover"
 		if !slices.ContainsFunc(group[0].Replicas, func(id int32) bool { return !v.up(id) }) {
-			fix = `if that lasts, most replicas may be damaged: look for "replica is offline" in the nodes' logs, and see docs/operation/disks.md and fanfold cluster recover`
+			fix = `if this persists, most replicas may be damaged: look for "replica is offline" in the nodes' logs, and see docs/operation/disks.md and fanfold cluster recover`
 		}
-		s.problem(fix, "%s, neither read nor written: %s: %s", leaderless(len(group)), namePartitions(group), group[0].reason(v))
+		s.problem(fix, "%s, so reads and writes fail: %s: %s", leaderless(len(group)), namePartitions(group), group[0].reason(v))
 	}
 	for _, group := range byReason(v, s.UnderReplicated) {
 		text := fmt.Sprintf("%s under-replicated: %s: %s", areText(len(group)), namePartitions(group), group[0].reason(v))
@@ -109,7 +109,7 @@ func (s *Status) judgePartitions(v *Cluster) {
 		}
 		fix := s.catchUpAdvice(v, &group[0])
 		if slices.ContainsFunc(group[0].Missing, func(m MissingReplica) bool { return !v.up(m.Node) }) {
-			fix = "see the node that is down"
+			fix = "start or replace the node that is down"
 		}
 		s.problem(fix, "%s", text)
 	}
@@ -127,7 +127,7 @@ func (s *Status) judgeFilled() {
 		verb = "refuse"
 	}
 	s.problem("watch them: fanfold cluster reassign --watch",
-		"%s %s writes with acks=all: %s: new replicas are on their way, until then fewer are in sync than %s asks for",
+		"%s %s writes with acks=all: %s: until the new replicas have caught up, fewer are in sync than %s requires",
 		units.Plural(int64(len(s.TooFewInSync)), "partition"), verb, namePartitions(s.TooFewInSync), minInSyncConfig)
 }
 
@@ -142,7 +142,7 @@ func (s *Status) takeNotes(v *Cluster) {
 				"node %d has no seeds: if it loses its disk, it starts a second cluster, and clients write there", n.ID)
 		}
 		if n.draining() {
-			s.note(fmt.Sprintf("go on with: fanfold cluster decommission %d --execute; keep it after all: fanfold cluster add %d --execute", n.ID, n.ID),
+			s.note(fmt.Sprintf("finish removing it: fanfold cluster decommission %d --execute; or keep it: fanfold cluster add %d --execute", n.ID, n.ID),
 				"node %d is draining: it gets no new replicas and holds %s", n.ID, units.Plural(int64(n.Replicas), "replica"))
 		}
 	}
@@ -150,8 +150,8 @@ func (s *Status) takeNotes(v *Cluster) {
 		s.note("watch it: fanfold cluster reassign --watch"+v.limitAdvice(count(s.Moving.SecondsLeft)), "replicas are being moved: %s", s.Moving.Text())
 	}
 	if s.LedElsewhere > 0 {
-		s.note("give leadership back: fanfold cluster rebalance --leaders --execute",
-			"%s led by another than the first of the replicas, which is in sync", areText(s.LedElsewhere))
+		s.note("restore the preferred leaders: fanfold cluster rebalance --leaders --execute",
+			"%s not led by the preferred replica, although it is in sync", areText(s.LedElsewhere))
 	}
 }
 
@@ -249,10 +249,10 @@ func (v *Cluster) judgeMetadata() (m *MetadataStatus, stuck bool) {
 		m.Problem = "no node leads the metadata"
 		return m, true
 	case left <= len(m.Voters)/2:
-		m.Problem = fmt.Sprintf("%d of %d voters of the metadata answer, no majority", left, len(m.Voters))
+		m.Problem = fmt.Sprintf("only %d of %d metadata voters responded, so there is no majority", left, len(m.Voters))
 		return m, true
 	case len(m.Silent) > 0:
-		m.Problem = "no sign of " + units.Plural(int64(len(m.Silent)), "voter") + " of the metadata: " + JoinIDs(m.Silent)
+		m.Problem = "no response from " + units.Plural(int64(len(m.Silent)), "metadata voter") + ": " + JoinIDs(m.Silent)
 	}
 	return m, false
 }

@@ -144,7 +144,7 @@ func gatherConfigs(ctx context.Context, c *Client, topics []DescribedTopic, name
 		t := &topics[i]
 		if hidden[t.Name] {
 			t.Configs, t.Hidden = nil, Denied(kerr.TopicAuthorizationFailed, "describe-configs topic "+t.Name)
-			t.Durability.Text = "unknown: the configs need the right to describe-configs topic " + t.Name
+			t.Durability.Text = "unknown: reading the configs needs permission to describe-configs topic " + t.Name
 			continue
 		}
 		resource, err := configs.On(t.Name, nil)
@@ -228,7 +228,7 @@ func describePartition(p kadm.PartitionDetail) DescribedPartition {
 	}
 	switch {
 	case errors.Is(p.Err, kerr.LeaderNotAvailable):
-		d.Error = "no leader: fanfold cluster status tells why"
+		d.Error = "no leader: fanfold cluster status shows the cause"
 	case p.Err != nil:
 		d.Error = ProtocolText(p.Err, "")
 	}
@@ -287,7 +287,7 @@ func durabilityOf(configs []kadm.Config) Durability {
 	d := Durability{FlushMessages: value("flush.messages"), FlushMillis: value("flush.ms")}
 	messages, err := strconv.ParseInt(d.FlushMessages, 10, 64)
 	if err != nil {
-		d.Text = "unknown: the broker does not tell flush.messages"
+		d.Text = "unknown: the broker does not report flush.messages"
 		return d
 	}
 	fsync := messages == 1

@@ -46,7 +46,7 @@ func ListTransactions(ctx context.Context, c *Client, producers []int64, states 
 	var failures Failures
 	listed, err := c.Admin.ListTransactions(ctx, producers, states)
 	if refused := (*kadm.AuthError)(nil); errors.As(err, &refused) && errors.Is(refused.Err, kerr.TransactionalIDAuthorizationFailed) {
-		failures.add(errors.New("a producer has a transactional id that you may not describe; that needs the right DESCRIBE on the transactional id"))
+		failures.add(errors.New("a producer has a transactional id that you may not describe; that needs permission to describe the transactional id"))
 	} else {
 		failures.add(c.explainTransactions(ctx, "list transactions", err))
 	}

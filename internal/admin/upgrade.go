@@ -53,11 +53,11 @@ func (s *Status) judgeUpgrade(v *Cluster) {
 		s.note("upgrade the remaining nodes one at a time, and then run: fanfold cluster finalize",
 			"%s an older release, and the feature level is held at %d", nodesRun(older), levels.Level)
 	case len(older) > 0:
-		s.note("upgrade the remaining nodes one at a time; to be able to go back afterwards, start one of them with upgrade.hold=true",
+		s.note("upgrade the remaining nodes one at a time; to be able to roll back afterwards, start one of them with upgrade.hold=true",
 			"%s an older release, so the feature level is still %d", nodesRun(older), levels.Level)
 	case levels.FinalizationPending():
-		s.note("once you no longer want to go back, run: fanfold cluster finalize",
-			"the upgrade is not finalized: the feature level is held at %d, so the nodes can still go back to %s", levels.Level, featurelevel.ReleaseOf(levels.Level))
+		s.note("once you no longer need to roll back, run: fanfold cluster finalize",
+			"the upgrade is not finalized: the feature level is held at %d, so the nodes can still be rolled back to %s", levels.Level, featurelevel.ReleaseOf(levels.Level))
 	case levels.Available > levels.Level:
 		s.note("", "the feature level rises from %d to %d as soon as all nodes are up", levels.Level, levels.Available)
 	}

@@ -192,7 +192,7 @@ func checkNoTopicIsHidden(ctx context.Context, c *admin.Client, _ *FileAnswer) e
 	}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
-		return c.Explain(ctx, "ask for the rights to topics", err)
+		return c.Explain(ctx, "check permissions on topics", err)
 	}
 	if slices.ContainsFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.ErrorCode == kerr.TopicAuthorizationFailed.Code }) {
 		return hiddenError("describe on all topics")

@@ -12,7 +12,7 @@ import (
 // risksOnKafka replaces the preview for Apache Kafka, which cannot count what a change removes. It infers the risks
 // from which configs change.
 func risksOnKafka(ctx context.Context, c *admin.Client, a *Applied) (risks []string) {
-	const harm = " may remove what is stored, and these brokers cannot count that"
+	const harm = " may remove stored records, and these brokers cannot count them"
 	var topic string
 	var partitions int32
 	switch t := a.entry.Thing.(type) {

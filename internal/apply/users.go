@@ -39,7 +39,7 @@ func declareUser(ctx context.Context, c *admin.Client, u *declared.User, m decla
 		o.Risks = append(o.Risks, "the password with which you are logged in stops working")
 	}
 	if u.Name == c.User() && slices.ContainsFunc(revoke, allowsChangingACLs) && !slices.ContainsFunc(grant, allowsChangingACLs) {
-		o.Risks = append(o.Risks, "you revoke your own right to alter the cluster, which you need to grant it again")
+		o.Risks = append(o.Risks, "you revoke your own permission to alter the cluster, which you need to grant it again")
 	}
 	var filters []acl.Filter
 	for _, r := range grant {

@@ -107,7 +107,7 @@ func (m *Mirror) syncReaders(ctx context.Context, dryRun bool) {
 		r.failure = fmt.Errorf("%s: %w", m.source.title, failures[0])
 	}
 	if len(failures) == 0 && len(listed) == 0 {
-		m.logOnce("the source shows no group; if it has some, its user needs the right to describe them")
+		m.logOnce("the source shows no group; if it has some, its user needs permission to describe them")
 	}
 	if len(failures) == 0 {
 		listed = withReported(listed, f)
@@ -191,7 +191,7 @@ func (r *readers) keepHidden(f *topicSet) {
 }
 
 func (r *readers) hiddenText() string {
-	return fmt.Sprintf("the source's user may not describe these groups, so they do not come along: %s", SomeOf(r.hidden))
+	return fmt.Sprintf("the source's user may not describe these groups, so their offsets are not copied: %s", SomeOf(r.hidden))
 }
 
 // recordReadError records that a group could not be read at the source.

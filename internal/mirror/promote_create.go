@@ -197,7 +197,7 @@ func (c *cluster) createQueue(ctx context.Context, q movedQueue) error {
 	defer cancel()
 	if q.source.Configs == nil {
 		if _, err := admin.OwnQueueConfigs(ctx, c.Client, q.Queue); err != nil {
-			return fmt.Errorf("its settings at the source are not known, because reading them needs the right to describe-configs group %s: %w", q.Group, err)
+			return fmt.Errorf("its settings at the source are not known, because reading them needs permission to describe-configs group %s: %w", q.Group, err)
 		}
 		return nil
 	}

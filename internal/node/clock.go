@@ -83,7 +83,7 @@ func doubtText(d clock.Doubt) string {
 	if d.Range() == 0 {
 		return "it has not agreed on the time with the other nodes"
 	}
-	return "its time differs from another node's by " + spanText(d.Range()) + ", and no majority decides"
+	return "its time differs from another node's by " + spanText(d.Range()) + ", and no majority of the nodes agrees on the time"
 }
 
 func spanText(d time.Duration) string {

@@ -184,7 +184,7 @@ func (s *sender) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Co
 }
 
 // permissionErrorPrefix starts the error message for a topic that the relay may not write.
-const permissionErrorPrefix = "the relay's user needs the right to write topic "
+const permissionErrorPrefix = "the relay's user needs permission to write topic "
 
 // knows reports whether a topic was found, and has not failed as a whole since.
 func (s *sender) knows(topic string) bool {

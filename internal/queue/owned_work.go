@@ -133,12 +133,12 @@ func (s *Service) Stopped(image *cluster.Image, key string) error {
 		return nil
 	}
 	d := w.Describe()
-	effect, right := "the jobs wait and use up no deliveries", "read the topic"
+	effect, right := "the jobs wait and use no attempts", "read the topic"
 	switch w.kind {
 	case kindPush:
 		right = "read the topic and the group"
 	case kindSchedule:
-		effect, right = "its ticks get no jobs", "write the topic"
+		effect, right = "it publishes no jobs", "write the topic"
 	}
 	if w.owner.Account == cluster.DeletedAccount {
 		return fmt.Errorf("the owner of the %s, %s, was deleted, so %s; to take it over: %s", w.kind, d.Owner, effect, d.TakeOver)

@@ -17,8 +17,8 @@ import (
 
 // Errors of [Broker.Login]. Their texts are what the client reads.
 var (
-	ErrWrongPassword = errors.New("no such user, or not this password")
-	ErrForbidden     = errors.New("this needs the right to describe the cluster")
+	ErrWrongPassword = errors.New("wrong user name or password")
+	ErrForbidden     = errors.New("this needs permission to describe the cluster")
 )
 
 // Config configures a Server.

@@ -36,7 +36,7 @@ func untrustedCertificate(s *stage) {
 
 func missingRight(s *stage) {
 	s.create(settings{})
-	s.refusesBoth(Plan{Token: s.cluster.token(s.T, "stranger")}, "may not|authoriz")
+	s.refusesBoth(Plan{Token: s.cluster.token(s.T, "stranger")}, "needs permission|authoriz")
 }
 
 func deletedQueue(s *stage) {

@@ -169,7 +169,7 @@ func ParseOperation(word string) (Operation, error) {
 	}
 	op, err := kmsg.ParseACLOperation(word)
 	if err == nil && op < All {
-		err = fmt.Errorf("%s is no operation", word)
+		err = fmt.Errorf("%s is not an operation", word)
 	}
 	return op, err
 }

@@ -87,7 +87,7 @@ func (f *feed) lose(place queueapi.Place) {
 	if h, ok := f.mu.held[place]; ok {
 		delete(f.mu.held, place)
 		h.by.finish(time.Now(), h.tag)
-		h.by.channel.c.dismiss(errorf(ConnectionForced, "delivery %d on channel %d is not this client's any more: it has exceeded the longest running time of %s, its node could not reach that queue for %v, or an operator has removed it",
+		h.by.channel.c.dismiss(errorf(ConnectionForced, "delivery %d on channel %d is not this client's any more: it has exceeded the maximum running time of %s, its node could not reach that queue for %v, or an operator has removed it",
 			h.tag, h.by.channel.id, f.queue, queueapi.HoldFor))
 	}
 }

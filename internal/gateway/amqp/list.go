@@ -79,7 +79,7 @@ func (g *Gateway) MayDescribe(c queueapi.Caller, exchanges []Exchange, queues []
 		return !g.queues.May(c, needOn(queueapi.OpCount, &q))
 	}
 	if slices.ContainsFunc(exchanges, hidesExchange) || slices.ContainsFunc(queues, hidesQueue) {
-		return errorf(AccessRefused, "this needs the right to describe the topics and groups of all queues and exchanges")
+		return errorf(AccessRefused, "this needs permission to describe the topics and groups of all queues and exchanges")
 	}
 	return nil
 }

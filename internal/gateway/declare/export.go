@@ -57,7 +57,7 @@ func (s *Service) export(ctx context.Context, c queueapi.Caller, call *apply.Fil
 		return none, err
 	}
 	if len(x.lacks) > 0 && !call.Partial {
-		return none, fmt.Errorf("a part would pass for the whole, so an export needs %s", x.lacks[0])
+		return none, fmt.Errorf("a partial export could be mistaken for a complete one, so an export needs %s", x.lacks[0])
 	}
 	if !call.Whole {
 		x.forOlderClient()
@@ -84,7 +84,7 @@ func (x *exporting) all(ctx context.Context) error {
 	comments, hidden := sns.Export(x.Queues, l, x.TopicSalts, x.addIfComplete)
 	x.Comments = append(x.Comments, comments...)
 	if hidden {
-		x.hide("sns_topics", "the right to describe all topics of SNS")
+		x.hide("sns_topics", "permission to describe all SNS topics")
 	}
 	for range x.image.Definitions(accesskey.Prefix) {
 		x.Comments = append(x.Comments, declared.Comment{Part: "users", Text: "access keys are left out; make new ones with: fanfold user key create"})

@@ -12,7 +12,7 @@ import (
 // amqp adds all of AMQP but its bindings.
 func (x *exporting) amqp() error {
 	if x.AMQP.MayDescribe(x.caller, x.AMQP.Exchanges(itself, ""), nil) != nil {
-		x.hide("exchanges", "the right to describe all exchanges")
+		x.hide("exchanges", "permission to describe all exchanges")
 	}
 	for _, name := range x.AMQP.VirtualHosts(x.caller) {
 		about := x.AMQP.About(name)

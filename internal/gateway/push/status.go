@@ -84,7 +84,7 @@ func (p *Pusher) reportStatus(q queuewire.PushQuestion) queuewire.PushStatus {
 	case e.lacksMemory.Load():
 		s.Problem = waitsForMemory
 	case pause > time.Second:
-		s.Problem = "the quota of the push's owner is used up, so the jobs wait and use up no deliveries; raise it with: fanfold quota set"
+		s.Problem = "the quota of the push's owner is used up, so the jobs wait and use no attempts; raise it with: fanfold quota set"
 	}
 	return s
 }

@@ -41,7 +41,7 @@ type Advice struct {
 	InFlight  int64   `json:"in_flight"`
 	Delayed   int64   `json:"delayed"`
 	Blocked   int64   `json:"blocked"`           // behind a record with their key, or behind an open transaction
-	Limited   int64   `json:"limited,omitempty"` // they wait for a limit of rate or concurrency, and are not in Waiting
+	Limited   int64   `json:"limited,omitempty"` // they wait for a rate or concurrency limit, and are not in Waiting
 	Oldest    float64 `json:"oldest_seconds"`    // age of the oldest record that is not finished
 	// Retrying is the part of Delayed that waits for a retry.
 	Retrying int64 `json:"retrying,omitempty"`
@@ -99,7 +99,7 @@ type Sample struct {
 	Delayed  int64 // records that wait for their delay or backoff
 	Retrying int64 // the part of Delayed that waits for a retry
 	Blocked  int64 // records behind another with their key, or behind an open transaction
-	Limited  int64 // records that wait for a limit of rate or concurrency
+	Limited  int64 // records that wait for a rate or concurrency limit
 	Renewed  int64 // the part of Locked whose locks were renewed
 	Served   share.Served
 	Serving  share.Serving

@@ -38,7 +38,7 @@ func (t *Tracker) usable(s *Sample) float64 {
 func (t *Tracker) limitQueue(a *Advice, s *Sample) {
 	most := count(t.allowed(s), 0)
 	if a.Needed = min(a.Needed, most); s.Consumers > most || s.Limited > 0 && a.Needed == most {
-		a.Limit = fmt.Sprintf("The limits of the queue leave work for %s", consumers(most))
+		a.Limit = fmt.Sprintf("The limits of the queue allow enough work for only %s", consumers(most))
 	}
 }
 
@@ -49,9 +49,9 @@ func (t *Tracker) limitWorkers(a *Advice, s *Sample) {
 		a.Needed, a.Limit = min(a.Needed, 1), "Only one consumer is active at a time"
 	case a.Limit != "":
 	case t.hoarded(s) && s.Ready == s.prefetched:
-		a.Limit = waits(s.prefetched) + " in busy consumers, where no other can get them: lower the prefetch"
+		a.Limit = waits(s.prefetched) + " in the prefetch buffers of busy consumers, out of reach of other consumers: lower the prefetch"
 	case s.AutoAck > 0:
-		a.Limit = "Consumers with auto-ack do not show how long they work: let them acknowledge"
+		a.Limit = "Processing time cannot be measured for consumers with auto-ack: use manual acknowledgements"
 	}
 }
 

@@ -19,7 +19,7 @@ func TestLimitsLeaveNoWorkerIdle(t *testing.T) {
 				t.Fatalf("%s: %s", name, a.Text)
 			}
 		}
-		if a.Needed < 5 || a.Needed > 7 || a.Limited != 100_000 || !strings.Contains(a.Text, "wait for a limit") {
+		if a.Needed < 5 || a.Needed > 7 || a.Limited != 100_000 || !strings.Contains(a.Text, "waiting for a rate or concurrency limit") {
 			t.Errorf("%s: %+v", name, a)
 		}
 	}

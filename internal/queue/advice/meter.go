@@ -201,7 +201,7 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 	}
 	if still := w.now.Sub(next.moved); still >= stuckFor {
 		w.blocked += p.Lag
-		w.stalled = fmt.Sprintf("partition %d of %s has stood at offset %d for %s, and others go on", p.Partition, p.Topic, p.Committed, age(still))
+		w.stalled = fmt.Sprintf("partition %d of %s has been stuck at offset %d for %s, while other partitions advance", p.Partition, p.Topic, p.Committed, age(still))
 		return next
 	}
 	w.behind++

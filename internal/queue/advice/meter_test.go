@@ -82,7 +82,7 @@ func TestConsumerGroup(t *testing.T) {
 	}
 	g.consumers = 8
 	g.run(15 * time.Minute)
-	g.want(t, Idle, 4, 5, "would do instead of 8")
+	g.want(t, Idle, 4, 5, "Scale down from 8 to")
 	g.consumers = 0
 	g.run(time.Minute)
 	g.want(t, Nobody, 4, 8, "Start ")
@@ -92,7 +92,7 @@ func TestConsumerGroup(t *testing.T) {
 func TestPartitionsLimit(t *testing.T) {
 	g := newOffsetsGroup(12, 10, 5, 5, 5, 5, 5, 5, 5, 5)
 	g.run(3 * time.Minute)
-	if g.advice.Limit != "12 consumers, 8 partitions: 4 idle" {
+	if g.advice.Limit != "The group has 12 consumers for 8 partitions, which leaves 4 idle" {
 		t.Errorf("%+v", g.advice)
 	}
 	g = newOffsetsGroup(2, 10, 20, 20)
@@ -113,7 +113,7 @@ func TestBlockedPartition(t *testing.T) {
 	g.run(3 * time.Minute)
 	g.blocked = 2
 	g.run(time.Hour)
-	g.want(t, Poison, 1, 4, "partition 2 of orders has stood at offset")
+	g.want(t, Poison, 1, 4, "partition 2 of orders has been stuck at offset")
 }
 
 // Leaders come and go, and are started anew: what they have counted counts once.

@@ -82,6 +82,6 @@ func (t *Tracker) noteHanging(a *Advice, s *Sample) {
 	}
 	running := seconds(s.Serving.Seconds / float64(s.Serving.Jobs))
 	if running >= max(holdAfter, seconds(usualTimes*t.finished.work), longestTimes*t.still.longest) {
-		a.Limit = "Records that run have taken " + age(running) + " on average, so some may hang: give the queue a maximum running time"
+		a.Limit = "The records in progress have taken " + age(running) + " on average, so some may hang: give the queue a maximum running time"
 	}
 }

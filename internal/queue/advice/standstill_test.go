@@ -34,7 +34,7 @@ func TestHangingRecordsStopTheRise(t *testing.T) {
 	r.work = 1e9
 	held := r.renewing(r.now+3*60, unchanged)
 	most := r.renewing(r.now+3600, unchanged)
-	if a := r.advice; most != held || most > 16 || a.State != Stuck || !strings.Contains(a.Text, "no record was finished for 1h") {
+	if a := r.advice; most != held || most > 16 || a.State != Stuck || !strings.Contains(a.Text, "no record has finished for 1h") {
 		t.Errorf("%d consumers after 3 minutes, and up to %d later: %+v", held, most, a)
 	}
 
@@ -94,7 +94,7 @@ func TestDeadLettersNeedNoConsumer(t *testing.T) {
 	var tracker Tracker
 	for second := 0.0; second < 3600; second += readEvery {
 		a := tracker.Add(Sample{At: epoch.Add(seconds(second)), DeadLetters: true, Ready: 3, Oldest: time.Hour})
-		if a.State != OK || a.Needed != 0 || a.Text != "No consumer is needed at the moment: it keeps 3 dead letters for people to look at." {
+		if a.State != OK || a.Needed != 0 || a.Text != "No consumer is needed at the moment: the queue holds 3 dead letters for review." {
 			t.Fatalf("after %v s: %+v", second, a)
 		}
 	}
@@ -111,7 +111,7 @@ func TestAdviceForMoreNeverSaysThatConsumersKeepUp(t *testing.T) {
 			return
 		}
 		asked++
-		if strings.Contains(a.Text, "keep up") || strings.Contains(a.Text, "nothing comes") {
+		if strings.Contains(a.Text, "keeps up") || strings.Contains(a.Text, "no records are arriving") {
 			t.Error(a.Text)
 		}
 	})

@@ -62,7 +62,7 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	case s.Missing != "" && (s.Uncounted || s.At.Sub(t.began) >= stateAfter):
 		return Unknown, s.Missing
 	case s.Paused && s.Locked+s.prefetched > 0:
-		return Paused, fmt.Sprintf("the queue is paused, but consumers still have %s", units.Plural(s.Locked+s.prefetched, "record"))
+		return Paused, fmt.Sprintf("the queue is paused, but consumers still hold %s", units.Plural(s.Locked+s.prefetched, "record"))
 	case s.Paused:
 		return Paused, fmt.Sprintf("the queue is paused, and %s", waits(s.Ready+s.Retrying))
 	case still >= stuckFor && len(s.Stalls) > 0: // users' alerts rely on this state
@@ -70,7 +70,7 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	case len(s.Stalls) > 0:
 		return Stalled, describeStall(&s.Stalls[0])
 	case s.DeadLetters && s.Consumers == 0 && s.Ready > 0:
-		return OK, fmt.Sprintf("it keeps %s for people to look at", units.Plural(s.Ready, "dead letter"))
+		return OK, fmt.Sprintf("the queue holds %s for review", units.Plural(s.Ready, "dead letter"))
 	case s.Consumers == 0 && s.Ready+s.Locked > 0:
 		return Nobody, waits(s.Ready+s.Locked) + ", and there are no consumers"
 	case still >= stuckFor && len(a.Failing) > 0 && len(a.Stuck) == 0: // users' alerts rely on this state
@@ -84,26 +84,26 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	case tooMany(minutes.failed, minutes.ended) && t.history.failing(failureMinutes) > failureMinutes/2:
 		return Poison, fmt.Sprintf("%.0f of the last %.0f deliveries failed", minutes.failed, minutes.ended)
 	case s.At.Sub(t.began) < watchFor:
-		return Watching, "it has been watched for less than a minute"
+		return Watching, "the group has been measured for less than a minute"
 	case t.needed > s.Consumers && s.Ready > 0:
 		return Growing, t.tooFew(a, s)
 	case t.holds(s):
 		return OK, t.standing(s, still)
 	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed+s.Renewed+s.Limited == 0:
-		return Old, fmt.Sprintf("the oldest record that is not finished is %s old", age(s.Oldest))
+		return Old, fmt.Sprintf("the oldest unfinished record is %s old", age(s.Oldest))
 	case t.hoarded(s) && s.Busy < s.Consumers:
 		return Old, t.slow(s)
 	case s.Limited > s.Ready && a.Needed < s.Consumers:
-		return Idle, waits(s.Limited) + " for a limit of rate or concurrency"
+		return Idle, waits(s.Limited) + " for a rate or concurrency limit"
 	case s.Limited > s.Ready:
-		return OK, waits(s.Limited) + " for a limit of rate or concurrency"
+		return OK, waits(s.Limited) + " for a rate or concurrency limit"
 	case a.Needed < s.Consumers && s.At.Sub(t.behind) >= emptyFor:
 		if s.Blocked+s.Retrying > 0 {
 			return Idle, fmt.Sprintf("no record has had to wait for a consumer for %s", age(s.At.Sub(t.behind)))
 		}
-		return Idle, fmt.Sprintf("nothing has had to wait for %s", age(s.At.Sub(t.behind)))
+		return Idle, fmt.Sprintf("no record has had to wait for %s", age(s.At.Sub(t.behind)))
 	case s.Blocked > s.Ready+s.Locked:
-		return OK, waits(s.Blocked) + " for earlier ones with the same key, or for an open transaction"
+		return OK, waits(s.Blocked) + " for earlier records with the same key, or for an open transaction"
 	case s.Ready > 0 && (t.overdue() && t.work >= soon.Seconds() || t.hoarded(s) || float64(s.Ready)*t.pace > float64(s.Consumers)*soon.Seconds()):
 		return OK, t.slow(s)
 	case a.Needed > s.Consumers && s.Consumers > 0:
@@ -111,13 +111,13 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	case s.Ready+s.Locked == 0 && s.Retrying > 0:
 		return OK, comes(a.Arriving) + ", and " + waits(s.Retrying) + " for a retry"
 	case s.Ready+s.Locked == 0 && a.Arriving == 0:
-		return OK, "nothing comes, and nothing waits"
+		return OK, "no records are arriving or waiting"
 	case s.AutoAck > 0: // nothing shows whether they keep up
 		return OK, comes(a.Arriving)
 	case s.Ready+s.Locked == 0 && s.Consumers == 0:
-		return OK, comes(a.Arriving) + ", and nothing waits"
+		return OK, comes(a.Arriving) + ", and no records are waiting"
 	}
-	return OK, fmt.Sprintf("%s, and the consumers keep up", comes(a.Arriving))
+	return OK, fmt.Sprintf("%s, and processing keeps up", comes(a.Arriving))
 }
 
 func describeStall(s *queuewire.Stall) string {
@@ -126,9 +126,9 @@ func describeStall(s *queuewire.Stall) string {
 
 // standing describes consumers that finish nothing.
 func (t *Tracker) standing(s *Sample, still time.Duration) string {
-	text := fmt.Sprintf("%s, and no record was finished for %s", waits(s.Ready+s.Locked), age(still))
+	text := fmt.Sprintf("%s, and no record has finished for %s", waits(s.Ready+s.Locked), age(still))
 	if t.finished.work > 0 {
-		text += ", although one used to take " + age(max(seconds(t.finished.work), time.Second))
+		text += ", although a record used to take " + age(max(seconds(t.finished.work), time.Second))
 	}
 	if t.finished.work > 0 && t.finished.work < 1 {
 		text += " or less"
@@ -139,17 +139,17 @@ func (t *Tracker) standing(s *Sample, still time.Duration) string {
 // stillMore says why the advice is above the consumers although nothing waits for them.
 func (t *Tracker) stillMore(a *Advice, s *Sample) string {
 	if t.pace > 0 && a.Arriving*t.pace*headroom > float64(s.Consumers) {
-		return fmt.Sprintf("%s, and %s can do %s", comes(a.Arriving), consumers(s.Consumers), often(float64(s.Consumers)/t.pace))
+		return fmt.Sprintf("%s, and %s can process %s", comes(a.Arriving), consumers(s.Consumers), often(float64(s.Consumers)/t.pace))
 	}
-	return "no record waits for a consumer at the moment, but so many were needed a short time ago"
+	return "there is no backlog now, but that many consumers were needed recently"
 }
 
 // slow describes a backlog behind slow records.
 func (t *Tracker) slow(s *Sample) string {
 	if t.overdue() && t.work >= 1 {
-		return fmt.Sprintf("%s, and those that run have taken %s so far", waits(s.Ready), age(seconds(t.work)))
+		return fmt.Sprintf("%s, and the records in progress have taken %s so far", waits(s.Ready), age(seconds(t.work)))
 	}
-	return fmt.Sprintf("%s, and a consumer can do %s", waits(s.Ready), often(1/t.pace))
+	return fmt.Sprintf("%s, and a consumer can process %s", waits(s.Ready), often(1/t.pace))
 }
 
 // tooFew says why there are too few consumers.
@@ -159,13 +159,13 @@ func (t *Tracker) tooFew(a *Advice, s *Sample) string {
 	}
 	can := float64(s.Consumers) / t.pace
 	if a.Arriving >= can {
-		return fmt.Sprintf("%s, and %s can do %s", comes(a.Arriving), consumers(s.Consumers), often(can))
+		return fmt.Sprintf("%s, and %s can process %s", comes(a.Arriving), consumers(s.Consumers), often(can))
 	}
 	left := seconds(float64(s.Ready+s.Blocked) / (can - a.Arriving))
 	if left > s.Drain {
-		return fmt.Sprintf("%s, which takes %s another %s", waits(s.Ready+s.Blocked), consumers(s.Consumers), age(left))
+		return fmt.Sprintf("%s, which will take %s another %s to process", waits(s.Ready+s.Blocked), consumers(s.Consumers), age(left))
 	}
-	return fmt.Sprintf("%s, and %s have little left for more", comes(a.Arriving), consumers(s.Consumers))
+	return fmt.Sprintf("%s, which leaves %s with little spare capacity", comes(a.Arriving), consumers(s.Consumers))
 }
 
 // limit caps the advice for a consumer group at its number of partitions, and explains that in
@@ -174,9 +174,9 @@ func (t *Tracker) limit(a *Advice, s *Sample) {
 	switch {
 	case s.Partitions == 0:
 	case t.needed > s.Partitions && t.pace > 0:
-		a.Limit = fmt.Sprintf("%s needed, %s: add partitions", consumers(t.needed), partitions(s.Partitions))
+		a.Limit = fmt.Sprintf("The load needs %s, but the group reads only %s: add partitions", consumers(t.needed), partitions(s.Partitions))
 	case s.Consumers > s.Partitions:
-		a.Limit = fmt.Sprintf("%s, %s: %d idle", consumers(s.Consumers), partitions(s.Partitions), s.Consumers-s.Partitions)
+		a.Limit = fmt.Sprintf("The group has %s for %s, which leaves %d idle", consumers(s.Consumers), partitions(s.Partitions), s.Consumers-s.Partitions)
 	}
 	if s.Partitions > 0 {
 		a.Needed = min(a.Needed, s.Partitions)
@@ -194,13 +194,13 @@ func sentence(a *Advice, now State) string {
 	case now == Paused && a.Needed > 0:
 		lead = "Keep " + consumers(a.Needed)
 	case now == Paused:
-		return "It does not matter how many consumers there are: " + a.Reason + "."
+		return "The number of consumers does not matter now: " + a.Reason + "."
 	case len(a.Stalls) > 0:
 		return "More consumers would not help: " + a.Reason + "."
 	case now == Stuck:
-		return "See what the consumers do before you start more: " + a.Reason + "."
+		return "Check whether the consumers hang before you start more: " + a.Reason + "."
 	case now == Poison:
-		return "See to the records that fail before you start more consumers: " + a.Reason + "."
+		return "Find out why records are failing before you start more consumers: " + a.Reason + "."
 	case a.Consumers == 0 && now == Nobody:
 		lead = "Start " + consumers(a.Needed)
 	case a.Consumers == 0:
@@ -210,7 +210,7 @@ func sentence(a *Advice, now State) string {
 	case now == Growing:
 		lead = "More consumers would not help"
 	case a.Needed < a.Consumers:
-		lead = fmt.Sprintf("%s would do instead of %d", consumers(a.Needed), a.Consumers)
+		lead = fmt.Sprintf("Scale down from %d to %s", a.Consumers, consumers(a.Needed))
 	default:
 		lead = "Keep " + consumers(a.Needed)
 	}
@@ -227,18 +227,18 @@ func partitions(n int) string { return units.Plural(int64(n), "partition") }
 func waits(n int64) string {
 	switch n {
 	case 0:
-		return "nothing waits"
+		return "no records are waiting"
 	case 1:
-		return "1 record waits"
+		return "1 record is waiting"
 	}
-	return units.Plural(n, "record") + " wait"
+	return units.Plural(n, "record") + " are waiting"
 }
 
 func comes(rate float64) string {
 	if rate == 0 {
-		return "nothing comes"
+		return "no records are arriving"
 	}
-	return often(rate) + " come"
+	return "the arrival rate is " + often(rate)
 }
 
 // often formats a rate per second, in a unit that suits its size.

@@ -3,6 +3,7 @@ package advice
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestStates brings a queue into each state.
@@ -20,23 +21,23 @@ func TestStates(t *testing.T) {
 		}
 	}
 	r := begin(3, 10, 0.2)
-	want(r, OK, "Keep 3 consumers: 10 records a second come, and the consumers keep up.")
+	want(r, OK, "Keep 3 consumers: the arrival rate is 10 records a second, and processing keeps up.")
 	r.scale(1)
 	r.follow(r.now+180, func(*Advice) {})
-	want(r, Growing, "instead of 1: 10 records a second come, and 1 consumer can do 5 records a second.")
+	want(r, Growing, "instead of 1: the arrival rate is 10 records a second, and 1 consumer can process 5 records a second.")
 	r.scale(0)
 	r.follow(r.now+60, func(*Advice) {})
 	want(r, Nobody, "Start ")
 
-	want(begin(20, 10, 0.2), Idle, "3 consumers would do instead of 20: nothing has had to wait for")
-	want(begin(2, 0, 0.2), Idle, "1 consumer would do instead of 2")
-	want(begin(1, 0, 0.2), OK, "nothing comes, and nothing waits")
+	want(begin(20, 10, 0.2), Idle, "Scale down from 20 to 3 consumers: no record has had to wait for")
+	want(begin(2, 0, 0.2), Idle, "Scale down from 2 to 1 consumer:")
+	want(begin(1, 0, 0.2), OK, "no records are arriving or waiting")
 	want(begin(0, 0, 0.2), OK, "No consumer is needed at the moment")
 
 	r = begin(3, 10, 0.2)
 	r.work = 1e9
 	r.follow(r.now+600, func(*Advice) {})
-	want(r, Stuck, "no record was finished for")
+	want(r, Stuck, "no record has finished for")
 
 	r = begin(5, 10, 0.2)
 	r.failures = 0.3
@@ -81,6 +82,20 @@ func TestRatesAreInPlainWords(t *testing.T) {
 	for rate, want := range map[float64]string{12: "12 records a second", 0.1: "6 records a minute", 6.4 / 3600: "6.4 records an hour"} {
 		if got := often(rate); got != want {
 			t.Errorf("%v a second: %q, want %q", rate, got, want)
+		}
+	}
+}
+
+func TestReasonsAreCorrectInTheSingular(t *testing.T) {
+	var tracker Tracker
+	tracker.pace = 0.9
+	for drain, want := range map[time.Duration]string{
+		time.Hour:   "the arrival rate is 1 record a second, which leaves 1 consumer with little spare capacity",
+		time.Second: "1 record is waiting, which will take 1 consumer another ",
+	} {
+		got := tracker.tooFew(&Advice{Arriving: 1}, &Sample{Consumers: 1, Ready: 1, Drain: drain})
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("with a drain time of %v: %q, want %q", drain, got, want)
 		}
 	}
 }

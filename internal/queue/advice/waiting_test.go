@@ -82,7 +82,7 @@ func TestSentenceFitsTheFigures(t *testing.T) {
 	for s := range 10 {
 		tracker.Add(Sample{At: epoch.Add(seconds(float64(10 * s)))})
 	}
-	if a := tracker.Add(Sample{At: epoch.Add(seconds(100)), Ready: 7}); a.State != OK || !strings.Contains(a.Text, "7 records wait") {
+	if a := tracker.Add(Sample{At: epoch.Add(seconds(100)), Ready: 7}); a.State != OK || !strings.Contains(a.Text, "7 records are waiting") {
 		t.Errorf("%+v", a)
 	}
 }

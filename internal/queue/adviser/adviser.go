@@ -348,7 +348,7 @@ func (r *adviceRound) advise(u *group.Usage) {
 	} else {
 		for _, p := range reading.Partitions {
 			if p.End < 0 {
-				reading.Missing = fmt.Sprintf("the leader of partition %d of %s does not answer", p.Partition, p.Topic)
+				reading.Missing = fmt.Sprintf("the leader of partition %d of %s is not responding", p.Partition, p.Topic)
 			}
 		}
 	}

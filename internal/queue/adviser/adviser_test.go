@@ -76,7 +76,7 @@ func TestAdviceOfAnotherNode(t *testing.T) {
 		t.Errorf("a group that does not exist: %v", err)
 	}
 	peers.answer = func([]byte) ([]byte, error) { return nil, peercall.ErrMalformed }
-	if _, err := a.Advice(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "node 2 coordinates the group") || !strings.Contains(err.Error(), "gives no advice") {
+	if _, err := a.Advice(t.Context(), "g"); err == nil || !strings.Contains(err.Error(), "node 2 coordinates the group") || !strings.Contains(err.Error(), "returned no advice") {
 		t.Errorf("a node that refuses the call: %v", err)
 	}
 }
@@ -108,7 +108,7 @@ func TestAdviceGathersLeaders(t *testing.T) {
 		t.Errorf("%+v, %q", all, missing)
 	}
 	peers.answer = func([]byte) ([]byte, error) { return nil, peercall.ErrMalformed }
-	if all, missing := gather(); len(all) != 0 || !strings.Contains(missing, "node 2 does not tell") {
+	if all, missing := gather(); len(all) != 0 || !strings.Contains(missing, "node 2 has not reported") {
 		t.Errorf("an older node: %+v, %q", all, missing)
 	}
 }

@@ -41,9 +41,9 @@ func (a *Adviser) Advice(ctx context.Context, id string) ([]byte, error) {
 	b, err := peercall.Await(ctx, func(reply peercall.Reply) { a.peers.Ask(leader, append([]byte{byte(peercall.Advice)}, id...), reply) })
 	switch {
 	case errors.Is(err, peercall.ErrNoAnswer):
-		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and does not answer", leader))
+		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and is not responding", leader))
 	case err != nil:
-		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and gives no advice: %v", leader, err))
+		return nil, noCoordinator(fmt.Sprintf("node %d coordinates the group and returned no advice: %v", leader, err))
 	}
 	return peercall.Decode(b)
 }

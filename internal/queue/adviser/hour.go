@@ -106,7 +106,7 @@ func (a *Adviser) figuresHere(request []byte) (any, error) {
 			return one.Consumers == 0 && one.Arriving+one.Processed == 0 && (one.State == advice.OK || one.State == advice.Watching)
 		}), nil
 	case k == nil:
-		return nil, errors.New("the node keeps no figures")
+		return nil, errors.New("the node keeps no statistics")
 	}
 	return k.hour.Points(string(request[2:])), nil
 }

@@ -163,7 +163,7 @@ func (r *adviceRound) leaders(u *group.Usage, g *advised) (readings []advice.Lea
 			case leader < 0:
 				missing = fmt.Sprintf("partition %d of %s has no leader", p, t.Name)
 			case r.silent[leader]:
-				missing = fmt.Sprintf("node %d does not tell what it knows of partition %d of %s", leader, p, t.Name)
+				missing = fmt.Sprintf("node %d has not reported its measurements for partition %d of %s", leader, p, t.Name)
 			case report == nil || !slices.Contains(report.Partitions, p):
 				unknown = append(unknown, namedPartition{t.Name, p})
 			}

@@ -95,7 +95,7 @@ func Change(ctx context.Context, c Cluster, s Selection, a Action, at queuewire.
 	}
 	if named && at.After == nil && len(page.Jobs) == 0 && page.Next() == nil {
 		if l := firstLetterIn(ctx, c, s.In); l != nil && l.Queue != s.Queue {
-			changed.Note = fmt.Sprintf("a dead letter goes back only to its own queue, and the first one in %s is of %s", s.In, l.Queue)
+			changed.Note = fmt.Sprintf("a dead letter can only be redriven to its original queue, and the first one in %s is from %s", s.In, l.Queue)
 		}
 	}
 	free := slices.DeleteFunc(page.Jobs, func(j Job) bool { return j.locked })
@@ -111,7 +111,7 @@ func Change(ctx context.Context, c Cluster, s Selection, a Action, at queuewire.
 	return changed, cmp.Or(err, errors.Join(page.Problems...))
 }
 
-var errTopicsChanged = queuewire.Fail(kerr.PolicyViolation, "", "the topic with these jobs was deleted or replaced meanwhile; begin again")
+var errTopicsChanged = queuewire.Fail(kerr.PolicyViolation, "", "the topic with these jobs was deleted or replaced in the meantime; start again")
 
 // topicsToChange returns the topics that have the selected records.
 func (s *Selection) topicsToChange(ctx context.Context, c Cluster, a *Action) (deadLetterTargets, error) {

@@ -178,7 +178,7 @@ func ViewOf(p *queuewire.Partition) (*queuewire.View, error) {
 func RunsIn(d *queuewire.Described, of queuewire.RunsOf) ([]queuewire.Run, error) {
 	partition := of.Partition
 	if len(d.Partitions) != 1 {
-		return nil, fmt.Errorf("%s has not begun with partition %d", d.Queue, partition)
+		return nil, fmt.Errorf("%s has not started reading partition %d", d.Queue, partition)
 	}
 	if f := d.Partitions[0].Failure; f != nil {
 		return nil, Explained(fmt.Sprintf("%s, partition %d: %s", d.Queue, partition, ProtocolText(f, f.Text)), f)

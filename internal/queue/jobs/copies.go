@@ -259,9 +259,9 @@ func (d *redriveRun) whyNoCopy(ctx context.Context, l *Letter) string {
 	case d.Republish:
 		return needs + ", and its dead letter has neither key nor value"
 	case err == nil && f.Unwritable:
-		return fmt.Sprintf("%s, and you may not write topic %s", needs, d.queue.Topic)
+		return fmt.Sprintf("%s, and you need permission to write topic %s", needs, d.queue.Topic)
 	case err != nil || !f.Log.isNamedBy(l.topicID): // after an error the cause is a guess
 		return needs + ", and its topic may have been created again since it failed" + allow
 	}
-	return needs + ". Another group of the topic would get that too, or the topic is compacted" + allow
+	return needs + ". Another group of the topic would also receive the copy, or the topic is compacted" + allow
 }

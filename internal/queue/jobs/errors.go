@@ -55,7 +55,7 @@ func Denied(err error, right string) error {
 	if !IsDenied(err) {
 		return nil
 	}
-	return Explained(ProtocolText(err, "you may not do this: it needs the right to "+right), err)
+	return Explained(ProtocolText(err, "this needs permission to "+right), err)
 }
 
 func invalid(format string, args ...any) error {

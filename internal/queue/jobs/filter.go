@@ -62,7 +62,7 @@ var (
 // ParseFilter reads a filter. An empty one matches every record.
 func ParseFilter(text string) (*Filter, error) {
 	if len(text) > filterBytes {
-		return nil, fmt.Errorf("the filter has %d bytes, and can have %d", len(text), filterBytes)
+		return nil, fmt.Errorf("the filter has %d bytes, and the limit is %d", len(text), filterBytes)
 	}
 	f, limit := &Filter{}, pattern.NewLimit(pattern.MaxBytes)
 	for at := filterTerm.FindStringIndex(text); at != nil; at = filterTerm.FindStringIndex(text) {

@@ -38,7 +38,7 @@ func TestFilter(t *testing.T) {
 			}
 		}
 	}
-	for text, want := range map[string]string{"/a(/": "missing closing )", strings.Repeat("a", 2000): "can have 1024"} {
+	for text, want := range map[string]string{"/a(/": "missing closing )", strings.Repeat("a", 2000): "the limit is 1024"} {
 		if _, err := ParseFilter(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.20s: %v, want %q", text, err, want)
 		}

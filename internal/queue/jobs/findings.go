@@ -89,7 +89,7 @@ func (f Finding) Label() string {
 	return string(f.Kind)
 }
 
-const onMirror = "its topic is a mirror, so it delivers nothing until that is promoted"
+const onMirror = "its topic is a mirror, so it delivers nothing until the topic is promoted"
 
 var withoutTopic = Finding{Kind: WithoutTopic, What: "its topic was deleted"}
 
@@ -128,7 +128,7 @@ func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
 	}
 	f = Finding{Kind: groupKinds[a.State], What: a.Reason, Grave: a.State == advice.Stuck || a.State == advice.Poison}
 	if f.Kind == FallingBehind {
-		f.Told = cmp.Or(a.Limit, fmt.Sprintf("run %s in place of %d", units.Plural(int64(a.Needed), "consumer"), a.Consumers))
+		f.Told = cmp.Or(a.Limit, fmt.Sprintf("run %s instead of %d", units.Plural(int64(a.Needed), "consumer"), a.Consumers))
 	}
 	return f, true
 }
@@ -159,14 +159,14 @@ func (s *QueueState) collectFindings(now time.Time) {
 	s.examineDeadLetters()
 	for _, p := range s.Partitions {
 		if p.Spared > 0 {
-			s.add(KeptOnDisk, "partition %d: about %s of finished jobs stay on disk because of unfinished ones, first the job at offset %d", p.Partition, units.FormatBytes(p.Spared), p.Start)
+			s.add(KeptOnDisk, "partition %d: about %s of finished jobs stay on disk behind unfinished jobs, starting with the job at offset %d", p.Partition, units.FormatBytes(p.Spared), p.Start)
 		}
 	}
 	if s.AllConfigs.Find(setting.Spare) != nil && s.AllConfigs.Value(setting.Spare) != "true" {
-		s.add(NotKept, "the retention or compaction of the topic removes records that nobody has worked on yet")
+		s.add(NotKept, "the retention or compaction of the topic can remove jobs before they are processed")
 	}
 	if first, most := s.AllConfigs.Number(setting.Backoff), s.AllConfigs.Number(setting.MaxBackoff); first > most {
-		s.add(BackoffCut, "its backoff of %s is cut to %s by %s", units.FormatMillis(first), units.FormatMillis(most), setting.MaxBackoff)
+		s.add(BackoffCut, "its backoff of %s is capped at %s by %s", units.FormatMillis(first), units.FormatMillis(most), setting.MaxBackoff)
 	}
 }
 
@@ -206,16 +206,16 @@ func (s *QueueState) examineWorkers(now time.Time) {
 	case s.pushWaits():
 		s.addParsed(NotPushed, s.Push.Problem)
 	case s.Push != nil && s.Push.Idle && count(s.Locked) > count(s.CutOff):
-		s.add(NotPushed, "%s locked by earlier requests, as after a restart; if those requests were cut off, their slots are free within about %s",
+		s.add(NotPushed, "%s locked by earlier requests, for example from before a restart; if those requests were cut off, their slots are free within about %s",
 			units.Plural(count(s.Locked)-count(s.CutOff), "job"), share.CutOffAfter)
 	case len(s.Unheard) > 0:
-		s.add(UnheardNodes, "there may be more workers at nodes that do not answer (%s)", units.FormatNumbers(s.Unheard))
+		s.add(UnheardNodes, "there may be more workers on nodes that are not responding (%s)", units.FormatNumbers(s.Unheard))
 	case s.waitsForWorkers():
 		oldest := ""
 		if s.Oldest != nil && count(s.Delayed) == 0 {
-			oldest = ", the oldest for " + units.FormatAge(now.UnixMilli()-*s.Oldest)
+			oldest = ". The oldest job has waited for " + units.FormatAge(now.UnixMilli()-*s.Oldest)
 		}
-		s.add(NoWorkers, "%s ready, and there are no workers%s", units.Plural(*s.Ready, "record"), oldest)
+		s.add(NoWorkers, "%s ready, and there are no workers%s", units.Plural(*s.Ready, "job"), oldest)
 	}
 }
 
@@ -228,7 +228,7 @@ func (s *QueueState) cutOffFindings() []Finding {
 	if s.Push != nil {
 		timeout += " of " + units.FormatMillis(s.Push.TimeoutMillis)
 	}
-	what := fmt.Sprintf("the requests for %s were cut off, as by a restart. Handlers may still be running, so each such job waits for %s",
+	what := fmt.Sprintf("the requests for %s were cut off, for example by a restart. Handlers may still be running, so each such job waits for %s",
 		units.Plural(*s.CutOff, "job"), timeout)
 	return []Finding{{Kind: CutOff, What: what}}
 }
@@ -259,19 +259,19 @@ func (s *QueueState) examineJoining() {
 // examineWaiting says why jobs are not delivered although there may be idle workers.
 func (s *QueueState) examineWaiting() {
 	if full := s.atLockLimit(); len(full) > 0 {
-		s.add(LockLimit, "partition %s: workers have the %s jobs that may be locked at a time, so they get no more", units.FormatNumbers(full), units.FormatCount(s.AllConfigs.Number(setting.MaxLocks)))
+		s.add(LockLimit, "partition %s: workers have reached the limit of %s, so no more are delivered", units.FormatNumbers(full), units.Plural(s.AllConfigs.Number(setting.MaxLocks), "locked job"))
 	}
 	if s.inTransaction > 0 {
 		s.add(Transaction, "an open transaction holds up %s", units.Plural(s.inTransaction, "job"))
 	}
 	if byKey := count(s.Blocked) - s.inTransaction; byKey > 0 && setting.OrdersByKey(s.AllConfigs.Value) {
-		s.add(KeyOrder, "earlier jobs with the same key hold up %s, and more workers do not help with those", units.Plural(byKey, "job"))
+		s.add(KeyOrder, "earlier jobs with the same key hold up %s, so more workers would not help", units.Plural(byKey, "job"))
 	}
 	if count(s.Limited) > 0 {
-		s.add(Limited, "its limits (%s) hold up %s, and more workers do not help with those", s.limits(), units.Plural(*s.Limited, "ready job"))
+		s.add(Limited, "its limits (%s) hold up %s, so more workers would not help", s.limits(), units.Plural(*s.Limited, "ready job"))
 	}
 	if count(s.Unread) > 0 {
-		s.addParsed(StillReading, fmt.Sprintf("the brokers are still reading %s; these count as ready until then, though some may be delayed or blocked", units.Plural(*s.Unread, "record")))
+		s.addParsed(StillReading, fmt.Sprintf("the brokers are still reading %s; unread records count as ready, although some may be delayed or blocked", units.Plural(*s.Unread, "record")))
 	}
 	for _, p := range s.Partitions {
 		if p.Note != "" {
@@ -306,7 +306,7 @@ func (s *QueueState) examineDeadLetters() {
 	case s.deadMissing:
 		s.add(DeadTopicMissing, "its dead-letter topic %s does not exist, and dead jobs wait for it", s.DeadTopic)
 	case count(s.Dying) > 0:
-		s.add(Dying, "%s not among the dead letters yet", units.Plural(*s.Dying, "dead job"))
+		s.add(Dying, "%s waiting to be moved to the dead-letter queue", units.Plural(*s.Dying, "dead job"))
 	}
 	if s.deadUnheld && !s.deadMissing && s.AllConfigs.OwnDeadTopic() != "" && s.AllConfigs.Value(setting.Spare) == "true" {
 		s.add(DeadNotKept, "queue %s, which protects its dead letters from retention, does not exist", s.DeadTopic)
@@ -317,10 +317,10 @@ func (s *QueueState) examineDeadLetters() {
 		s.Findings = append(s.Findings, jobsDying)
 	}
 	if s.deadUnread > 0 {
-		s.add(DeadUnread, "%s of %s were not read, because they are too many or cannot be read: if other queues use that topic too, some may be theirs", units.Plural(s.deadUnread, "dead letter"), s.DeadTopic)
+		s.add(DeadUnread, "%s in %s could not be checked (too many, or unreadable), so the count may include dead letters of other queues", units.Plural(s.deadUnread, "dead letter"), s.DeadTopic)
 	}
 	if s.AllConfigs.Value(setting.DeadLetters) == "" && s.ConfigsDenied == nil {
-		s.add(NoDeadTopic, "it has no dead-letter topic: what is rejected, or delivered too often, is lost")
+		s.add(NoDeadTopic, "it has no dead-letter topic: jobs that are rejected or run out of attempts are dropped")
 	}
 }
 

@@ -69,12 +69,12 @@ func deadLetterTargetsOf(ctx context.Context, c Cluster, q Queue) (none deadLett
 	p.topics = f.RoutedTo
 	if f.RoutesHidden {
 		p.hidden = queuewire.Fail(kerr.GroupAuthorizationFailed, "",
-			"AMQP routes dead letters of %s by %s to a queue that you may not see; that needs the right to describe its topic and its group", q, name)
+			"AMQP routes dead letters of %s by %s to a queue that you may not see; you need permission to describe its topic and its group", q, name)
 	}
 	return p, nil
 }
 
-var errTargetsHidden = queuewire.Fail(kerr.PolicyViolation, "", "you may describe no queue that gets its dead letters")
+var errTargetsHidden = queuewire.Fail(kerr.PolicyViolation, "", "you may not describe any queue that receives its dead letters")
 
 // deadTopics returns the topics that may have dead letters of a queue. With an error, there may be more.
 func deadTopics(ctx context.Context, c Cluster, q Queue) ([]string, error) {
@@ -82,7 +82,7 @@ func deadTopics(ctx context.Context, c Cluster, q Queue) ([]string, error) {
 	if p.hidden != nil {
 		err = p.hidden
 	} else if len(p.topics) == 0 && p.router != "" {
-		err = Explained(fmt.Sprintf("AMQP routes its dead letters to %s, and you may describe no queue there", p.router), errTargetsHidden)
+		err = Explained(fmt.Sprintf("AMQP routes its dead letters to %s, and you may not describe any queue there", p.router), errTargetsHidden)
 	}
 	for _, topic := range p.former {
 		if topic != "" && !slices.Contains(p.topics, topic) {
@@ -113,13 +113,13 @@ func holders(ctx context.Context, c Cluster, q Queue) (none deadLetterTargets, _
 	case len(p.topics) == 0 && p.hidden != nil:
 		return none, p.hidden
 	case len(p.topics) == 0 && p.router != "":
-		return none, fmt.Errorf("%w: AMQP routes them to %s, and the brokers name no queue there that you may describe", noDeadLettersError(q), p.router)
+		return none, fmt.Errorf("%w: AMQP routes them to %s, and the brokers list no queue there that you may describe", noDeadLettersError(q), p.router)
 	case len(p.topics) == 0:
 		return none, noDeadLettersError(q)
 	}
 	for _, name := range p.topics {
 		if _, err := factsWithTopic(ctx, c, holderOf(name), Want{}); errors.Is(err, kerr.GroupIDNotFound) {
-			return none, queuewire.Fail(kerr.PolicyViolation, queuewire.NoHolder, "it is not known which dead letters in %s are new; have that noted from now on%s", name, ByCreatingAgain)
+			return none, queuewire.Fail(kerr.PolicyViolation, queuewire.NoHolder, "it is not known which dead letters in %s are new; start tracking them%s", name, ByCreatingAgain)
 		} else if err != nil {
 			return none, err
 		}
@@ -147,7 +147,7 @@ func chooseHolder(ctx context.Context, c Cluster, q Queue, from string) (string,
 	}
 	wrong := ""
 	if from != "" {
-		wrong = fmt.Sprintf("%s is no queue with dead letters; ", from)
+		wrong = fmt.Sprintf("%s is not a queue with dead letters; ", from)
 	}
 	return "", queuewire.Fail(kerr.PolicyViolation, queuewire.SeveralHolders, "%sthe dead letters of %s are in: %s; choose one of these queues%s",
 		wrong, q, strings.Join(slices.Sorted(slices.Values(topics)), ", "), WithParameter)

@@ -112,7 +112,7 @@ func addDeadTopics(ctx context.Context, c Cluster, ask queuewire.PeekJobs, peeke
 	}
 	for _, topic := range p.topics {
 		if p.router != "" && !onlyDead && permissionsOn(ctx, c, topic).Unreadable {
-			peeked.Notes = append(peeked.Notes, notShown(fmt.Errorf("the dead letters in %s; that needs the right to read topic %[1]s", topic)))
+			peeked.Notes = append(peeked.Notes, notShown(fmt.Errorf("the dead letters in %s; that needs permission to read topic %[1]s", topic)))
 		} else {
 			peeked.DeadIn = append(peeked.DeadIn, topic)
 		}

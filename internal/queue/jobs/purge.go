@@ -49,7 +49,7 @@ func Purge(ctx context.Context, c Cluster, asked queuewire.Purge, only *Span) (p
 		}
 	}
 	if len(spans) == 0 {
-		return purged, fmt.Errorf("%s has not begun with partition %d", q, only.Partition)
+		return purged, fmt.Errorf("%s has not started reading partition %d", q, only.Partition)
 	}
 	if asked.DryRun {
 		return purged, nil

@@ -165,7 +165,7 @@ func (d *redriveRun) requeue(ctx context.Context, letters []Letter) (back, gone 
 	err = cmp.Or(err, past.Restore(ctx, d.c, d.queue))
 	back, gone, copyErr := d.publishCopies(ctx, log, lost)
 	if err := ChangeSpans(ctx, d.c, d.holder, letterSpans(returned), queuewire.GiveUp); err != nil {
-		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their dead letters are finished with; run this again before: %w",
+		return back, gone, fmt.Errorf("%s held back for %s, because it is not known whether their dead letters were removed; run this again before that time is over: %w",
 			units.Plural(int64(len(returned)), "job"), units.FormatMillis(redriveHold.Milliseconds()), err)
 	}
 	deadAgain, readyErr := d.makeReady(ctx, returned)

@@ -69,7 +69,7 @@ func (r Rewind) Plan(ctx context.Context, c Cluster) (*RewindPlan, error) {
 	plan := &RewindPlan{Partitions: []RewoundPartition{}, Anew: map[int32]int64{}}
 	for _, p := range partitions {
 		if !log.Has(p.Partition) {
-			return nil, fmt.Errorf("partition %d of topic %s does not tell its offsets; try again", p.Partition, q.Topic)
+			return nil, fmt.Errorf("partition %d of topic %s did not report its offsets; try again", p.Partition, q.Topic)
 		}
 		if err := r.planPartition(ctx, c, plan, p, log.Partitions[p.Partition]); err != nil {
 			return nil, err

@@ -101,7 +101,7 @@ func ParseCursor(text string) (Cursor, error) {
 	for part := range strings.SplitSeq(text, ".") {
 		offset, err := strconv.ParseInt(part, 10, 64)
 		if err != nil || offset < 0 {
-			return nil, fmt.Errorf("%.40q is no list of offsets such as 15.20.7", text)
+			return nil, fmt.Errorf("%.40q is not a list of offsets such as 15.20.7", text)
 		}
 		c = append(c, offset)
 	}

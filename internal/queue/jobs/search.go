@@ -55,7 +55,7 @@ func parseSearchCursor(text string) (c searchCursor, _ error) {
 			return searchCursor{int64(searched), int(part), offsets}, nil
 		}
 	}
-	return c, invalid("a search cannot go on after %.50q; give what its last page has named", text)
+	return c, invalid("a search cannot continue after %.50q; use the cursor from its previous page", text)
 }
 
 // NewSearch checks what a search asks for.

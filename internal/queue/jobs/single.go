@@ -78,7 +78,7 @@ func Show(ctx context.Context, n Node, name queuewire.JobName, group string) (*J
 	}
 	others, complete := n.OtherStates(ctx, name, group)
 	if !complete {
-		j.Notes = append(j.Notes, "Some queues of its topic are left out: you may not describe them, they do not answer, or there are more than 100.")
+		j.Notes = append(j.Notes, "Some queues of its topic are not shown: you may not describe them, they are not responding, or there are more than 100.")
 	}
 	for _, state := range others {
 		other := Job{Name: name, JobState: state, Record: j.own()}
@@ -159,7 +159,7 @@ func (j *Job) Refusal() error {
 	case j.InTransaction:
 		text = "its worker has acknowledged it in a transaction; try again when that has ended"
 	case j.State == queuewire.Locked:
-		text = "it belongs to its worker until that finishes or fails: " + WorkerOf(&j.JobState) +
+		text = "it belongs to its worker until the attempt ends: " + WorkerOf(&j.JobState) +
 			"; to cancel it all the same, use job cancel --running, the running option over HTTP and in TypeScript and Python, or CancelRunning in Go"
 	case j.State == queuewire.Unknown, j.State == queuewire.Finished && j.Unsure != nil:
 		text = "it is finished or dead"

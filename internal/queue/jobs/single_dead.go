@@ -133,7 +133,7 @@ func checkEdit(edit *queuewire.JobEdit) error {
 	}
 	for _, h := range edit.Headers {
 		if isLetterHeader(h.Key) || queuewire.IsDelayHeader(h.Key) || h.Key == queuewire.HeaderRedriven || h.Key == queuewire.HeaderOrigin {
-			return invalid("the header %.100q cannot be edited: the broker decides on it in a copy", h.Key)
+			return invalid("the header %.100q cannot be edited: the broker sets it in the copy", h.Key)
 		}
 	}
 	return nil

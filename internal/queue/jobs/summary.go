@@ -113,7 +113,7 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 		s.Troubles = append(s.Troubles, f)
 	}
 	if n := count(s.Dead); n > 0 && s.DeadShared {
-		add(DeadJobs, true, "%s has %s of this queue or others", s.DeadTopic, units.Plural(n, "dead letter"))
+		add(DeadJobs, true, "%s has %s from this queue or others", s.DeadTopic, units.Plural(n, "dead letter"))
 	} else if n > 0 {
 		add(DeadJobs, true, "it has %s", units.Plural(n, "dead job"))
 	} else if s.died {
@@ -129,7 +129,7 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 		add(NoWorkers, false, "it has %s ready, and no worker", units.Plural(count(s.Ready), "job"))
 	}
 	if len(s.atLockLimit()) > 0 {
-		add(LockLimit, false, "its workers have as many jobs as may be locked at a time")
+		add(LockLimit, false, "its workers have reached the limit on locked jobs")
 	}
 	if i := slices.IndexFunc(s.Partitions, func(p QueuePartition) bool { return p.Warning != "" }); i >= 0 {
 		warning := parseFinding(Warning, s.Partitions[i].Warning)

@@ -81,7 +81,7 @@ func (m *queuePlanner) plan(ctx context.Context) error {
 		}
 		return nil // without that permission, the entry is created when the worker joins
 	case d.Mode == queuewire.ForWorker && !m.s.May(m.caller, Need{queue.OpConfigureGroup, d.Queue}):
-		return refusal(kerr.GroupAuthorizationFailed, queuewire.OnlyWorker, "set configs of group %q: that needs the right to alter-configs", d.Group)
+		return refusal(kerr.GroupAuthorizationFailed, queuewire.OnlyWorker, "set configs of group %q: that needs permission to alter-configs", d.Group)
 	case m.made.Existed, d.Mode == queuewire.ForWorker && e.Queue != nil:
 		err = cmp.Or(m.planPush(), m.change(ctx, e))
 	default:

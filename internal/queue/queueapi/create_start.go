@@ -49,7 +49,7 @@ func (m *queuePlanner) noteRisk(t *cluster.Topic) {
 	for _, n := range m.Before.Nodes() {
 		nodes = append(nodes, risk.Node{ID: n.ID, Rack: n.Rack})
 	}
-	const remedy = "to mend that, run: fanfold cluster protect"
+	const remedy = "to fix that, run: fanfold cluster protect"
 	for _, p := range t.Partitions {
 		var replicas []int32
 		for _, r := range p.Wanted() {

@@ -23,7 +23,7 @@ func (m *queuePlanner) resumePush(ctx context.Context, e Entry) {
 	_, pushes := m.Image.Definition(PushKey(m.d.Queue))
 	if !m.s.May(m.caller, Need{queue.OpConfigureGroup, m.d.Queue}) {
 		if pushes {
-			m.note("its jobs keep waiting for their next attempts: ending that needs the right to alter-configs of the group")
+			m.note("its jobs keep waiting for their next attempts: retrying them now needs the alter-configs permission on the group")
 		}
 		return
 	}

@@ -166,7 +166,7 @@ func (m *maker) refuseWorker(ctx context.Context) error {
 	case has[setting.Reset].value == setting.ResetDeleted:
 		return errDeleted
 	}
-	return refusal("set configs of", kmsg.ConfigResourceTypeGroupConfig, m.spec.Group, kerr.GroupAuthorizationFailed.Code, new("that needs the right to alter-configs"))
+	return refusal("set configs of", kmsg.ConfigResourceTypeGroupConfig, m.spec.Group, kerr.GroupAuthorizationFailed.Code, new("that needs permission to alter-configs"))
 }
 
 func (m *maker) note(format string, args ...any) {

@@ -58,7 +58,7 @@ func (r Removal) String() string {
 	switch {
 	case r.Unknown:
 		amount = "an unknown number of " + noun + "s"
-		details += "; a node does not answer"
+		details += "; a node is not responding"
 		if r.Count > 0 {
 			details += fmt.Sprintf(", and the others count %d", r.Count)
 		}
@@ -87,7 +87,7 @@ func (r *Removals) Total() string {
 		amounts[0] = "up to " + amounts[0]
 	}
 	if r.Unknown {
-		amounts = append(amounts, "an unknown number of jobs or records at nodes that do not answer")
+		amounts = append(amounts, "an unknown number of jobs or records on nodes that are not responding")
 	}
 	return strings.Join(amounts, " and ")
 }

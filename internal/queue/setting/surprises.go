@@ -67,10 +67,10 @@ func (c Change) FitBackoff() (notes []string, err error) {
 	switch first, most := c.number(Backoff), c.number(MaxBackoff); {
 	case most <= 0 || first <= most:
 	case c.Asked[MaxBackoff] != "":
-		err = fmt.Errorf("the backoff of %s is longer than the longest backoff of %s", units.FormatMillis(first), units.FormatMillis(most))
+		err = fmt.Errorf("the backoff of %s is longer than the maximum backoff of %s", units.FormatMillis(first), units.FormatMillis(most))
 	case c.Asked[Backoff] != "":
 		c.Asked[MaxBackoff] = c.Asked[Backoff]
-		notes = append(notes, fmt.Sprintf("the longest backoff is raised to %s, so each wait is that long; for waits that grow, set a higher max backoff", units.FormatMillis(first)))
+		notes = append(notes, fmt.Sprintf("the maximum backoff is raised to %s, so each wait is that long; for waits that grow, set a higher max backoff", units.FormatMillis(first)))
 	}
 	return notes, err
 }

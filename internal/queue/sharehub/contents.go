@@ -49,7 +49,7 @@ func (p *Partition) readContents(k *logScan, r log.Range) error {
 			b.Reuse(b.First, b.Last)
 			b.Unreadable = fmt.Sprintf("The broker cannot decode the record's batch to read its key and delay: %v.", err)
 			if !p.mu.config.DeadLetters {
-				p.warn(from, "its batch cannot be decoded, so its key and its delay do not count: "+err.Error())
+				p.warn(from, "its batch cannot be decoded, so its key and its delay are ignored: "+err.Error())
 			}
 		}
 	}

@@ -185,7 +185,7 @@ func TestViewWarnsOfLocksThatRanOut(t *testing.T) {
 		if r.want("a", 0); r.view().Warning != "" {
 			t.Errorf("while the job is locked the warning is %q", r.view().Warning)
 		}
-		if <-time.After(r.LockDuration() + time.Second); !strings.Contains(r.view().Warning, "a lock has run out") {
+		if <-time.After(r.LockDuration() + time.Second); !strings.Contains(r.view().Warning, "a visibility timeout has expired") {
 			t.Errorf("after the lock time the warning is %q", r.view().Warning)
 		}
 		if <-time.After(timeoutShown); r.view().Warning != "" {

@@ -56,5 +56,5 @@ func (p *Partition) readTrail(b *share.Read, offset int64, h *record.Header, r *
 	}
 }
 
-const cycleWarning = "dead letters of this queue come back to it, and no worker has had them on the way: " +
+const cycleWarning = "dead letters of this queue come back to it without reaching a worker: " +
 	"they are dropped if they expire or overflow again; end the cycle with another dead-letter queue"

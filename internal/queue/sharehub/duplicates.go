@@ -147,7 +147,7 @@ func (p *Partition) decodeClaims(part *claimPart, h *record.Header, batch []byte
 	next := part.from
 	for r, err := range record.Records(batch, record.Limits{MaxDecompressedBytes: maxDecompressedBytes}) {
 		if err != nil {
-			part.warned, part.warning = max(next, h.BaseOffset), "its batch cannot be decoded, so its id does not count: "+err.Error()
+			part.warned, part.warning = max(next, h.BaseOffset), "its batch cannot be decoded, so its id is ignored: "+err.Error()
 			return
 		}
 		offset := h.RecordOffset(r)

@@ -167,7 +167,7 @@ func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
 		state.State, state.UntilMillis = queuewire.Finished, 0
 		state.Member, state.WaitsFor = "", "it was cancelled, and its worker may still be running it"
 	case j.Stop == share.Overran:
-		state.Failure, state.WaitsFor = queuewire.RanTooLong, "this delivery has failed, and ends when its worker answers or its lock ends"
+		state.Failure, state.WaitsFor = queuewire.RanTooLong, "this delivery has failed, and ends when its worker responds or its visibility timeout expires"
 	case j.CutOff:
 		state.WaitsFor = "its request was cut off and its handler may still be running, so it waits for the push timeout"
 	case j.AwaitsIsolation:

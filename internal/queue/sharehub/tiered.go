@@ -70,7 +70,7 @@ func CheckReachable(ctx context.Context, l Log, offset int64) error {
 	offset = max(offset, l.LogStartOffset())
 	_, err := source.record(l, offset)
 	if downloadOf(err) != nil {
-		return protocol.Errorf(kerr.PolicyViolation, "later jobs would wait for the one at offset %d, so try again when the store answers: %v", offset, err)
+		return protocol.Errorf(kerr.PolicyViolation, "later jobs would wait for the one at offset %d, so try again when the object store responds: %v", offset, err)
 	}
 	return err
 }

@@ -74,8 +74,8 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, listing queu
 	v.Died = p.diedRecently()
 	v.Removed, v.SparedBytes = queuewire.Removed(p.mu.removed), p.spared()
 	if v.Warning == "" && p.mu.share.TimedOutWithin(timeoutShown) {
-		v.Warning = "a lock has run out in the last 10 minutes, so its job may run twice; " +
-			"if jobs take longer than the lock time, raise it with --visibility of: fanfold queue create"
+		v.Warning = "a visibility timeout has expired in the last 10 minutes, so its job may run twice; " +
+			"if jobs take longer than the timeout, raise it with --visibility of: fanfold queue create"
 	}
 	if why := p.whyFull(1); why != "" && !p.mu.config.Length.DropOldest {
 		v.Warning = "the queue is full, so publishers are refused: " + why + "; add workers, or raise --max-length of: fanfold queue create"
@@ -86,7 +86,7 @@ func (p *Partition) view(ctx context.Context, from int64, runs int, listing queu
 	if why := p.mu.claims.failure; why != "" && p.unclaimed() {
 		v.Warning = "the ids of new jobs cannot be read, so the jobs wait: " + why
 	} else if p.limiterSilent() {
-		v.Warning = "jobs wait for the leader of a partition of __share_group_limits, which decides on limits and duplicates and does not answer"
+		v.Warning = "jobs wait for the leader of a partition of __share_group_limits, which checks limits and duplicates and is not responding"
 	}
 	v.Warning = p.tieringWarning(v.Warning)
 	if why := p.mu.resultsFailure; why != "" {

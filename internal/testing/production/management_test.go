@@ -124,7 +124,7 @@ var managementRows = []row{
 	}},
 	{"GET policies, GET policies/*, GET policies/*/*", "describe cluster", api("PUT /api/policies/%2F/@", deadLetterPolicy), steps{
 		api("GET /api/policies", "", "@-dead"), api("GET /api/policies/%2F", "", "@-dead"), api("GET /api/policies/%2F/@", "", "@-dead"),
-		fails(api("GET /api/definitions", ""), "right to describe"),
+		fails(api("GET /api/definitions", ""), "permission to describe"),
 	}},
 	{"PUT operator-policies/*/*, GET operator-policies, GET operator-policies/*, GET operator-policies/*/*, DELETE operator-policies/*/*",
 		"alter cluster", all(amqpQueue, addJob, publish), steps{

@@ -114,7 +114,7 @@ type charts struct {
 
 func chartsOf(h queueapi.Hour, all ...chart) (c charts) {
 	if len(h.Silent) > 0 {
-		c.Missing = fmt.Sprintf("The figures of %s are missing. A node sends none if it is down or has console.enable=false.", admin.NodesText(h.Silent))
+		c.Missing = fmt.Sprintf("Statistics from %s are missing. A node sends no statistics if it is down or has console.enable=false.", admin.NodesText(h.Silent))
 	}
 	for _, one := range all {
 		if one.points = h.Points; len(h.Points) > 0 {
@@ -127,7 +127,7 @@ func chartsOf(h queueapi.Hour, all ...chart) (c charts) {
 func clusterCharts(h queueapi.Hour) charts {
 	return chartsOf(h,
 		chart{Title: "Records per second", Unit: inRate, Lines: []chartLine{inLine.called("Published", "busy"), outLine, failedLine}},
-		chart{Title: "Backlog", Unit: inCount, Lines: []chartLine{readyLine.called("Jobs ready", "busy"), lagLine.called("Lag of groups", "")}},
+		chart{Title: "Backlog", Unit: inCount, Lines: []chartLine{readyLine.called("Jobs ready", "busy"), lagLine.called("Consumer lag", "")}},
 		chart{Title: "Stored", Unit: inBytes, Lines: []chartLine{storedLine}})
 }
 
@@ -141,7 +141,7 @@ func queueCharts(h queueapi.Hour) charts {
 // groupCharts shows the last hour of a consumer group.
 func (r *request) groupCharts() error {
 	if r.get("group") == "" {
-		return invalid("the address names no group")
+		return invalid("the URL does not specify a group")
 	}
 	h, err := r.queues.LastHour(r.ctx, r.caller, r.get("group"))
 	if err != nil {

@@ -90,7 +90,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	if c.fromOtherOrigin(r) {
 		h.Set("Fanfold-Error", string(queueapi.Denied)) // the console's script shows only such texts
-		http.Error(w, "Pages of other origins may not use the console. If a proxy changes the header Host, add the name in your address bar to console.hosts.", http.StatusForbidden)
+		http.Error(w, "The console refuses requests from other origins. If a proxy changes the Host header, add the name in your address bar to console.hosts.", http.StatusForbidden)
 		return
 	}
 	if rest, ok := strings.CutPrefix(r.URL.Path+"/", c.cfg.Prefix+"/"); ok && c.cfg.Prefix != "" {

@@ -55,6 +55,7 @@ func (c *Console) funcs() template.FuncMap {
 		},
 
 		"join":       strings.Join,
+		"contains":   strings.Contains,
 		"taskSearch": func(name string) string { return `task:"` + name + `"` },
 		"livePart":   func(id, address string) template.HTML { return loadedPart(id, address, "") },
 		"lazyPart":   func(id, address string) template.HTML { return loadedPart(id, address, " data-once") },

@@ -124,7 +124,7 @@ func (r *request) deleteGroupDialog() error {
 	}
 	return r.confirm(confirmation{
 		Title: fmt.Sprintf("Delete group %q?", name), Button: "Delete group", Action: r.url("/group/delete", "name", name), Danger: true,
-		Text: "The group forgets how far it has read in " + units.Plural(int64(*found[0].Offsets), "partition") + ". The records stay.",
+		Text: "This deletes the committed offsets of " + units.Plural(int64(*found[0].Offsets), "partition") + ". The records are kept.",
 	})
 }
 

@@ -91,7 +91,7 @@ func (r *request) resetOffsets() error {
 		var at admin.TopicPartition
 		var offset int64
 		if _, err := fmt.Sscan(line, &at.Topic, &at.Partition, &offset); err != nil {
-			return invalid("%.60q is no topic, partition and offset", line)
+			return invalid("%.60q is not a topic, partition and offset", line)
 		}
 		plan.Saved[at], topics = offset, append(topics, at.Topic)
 	}
@@ -106,7 +106,7 @@ func (r *request) resetOffsets() error {
 		return err
 	}
 	if len(failures) > 0 {
-		return fmt.Errorf("%d of %d offsets were not moved; the first: %w", len(failures), len(plan.Saved), failures[0])
+		return fmt.Errorf("%d of %d offsets could not be moved; the first error: %w", len(failures), len(plan.Saved), failures[0])
 	}
 	return r.done(fmt.Sprintf("Moved %s of group %s.", units.Plural(int64(len(plan.Saved)), "offset"), plan.Group), "")
 }

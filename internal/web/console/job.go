@@ -45,7 +45,7 @@ func (r *request) job() (q queueLink, name queuewire.JobName, err error) {
 	case err != nil:
 		return q, name, err
 	case len(s.Only) != 1:
-		return q, name, invalid("the address must name one job")
+		return q, name, invalid("the URL must specify one job")
 	case !s.Dead:
 		return q, queuewire.JobName{Topic: q.Topic, Partition: s.Only[0].Partition, Offset: s.Only[0].First}, nil
 	}
@@ -54,7 +54,7 @@ func (r *request) job() (q queueLink, name queuewire.JobName, err error) {
 	case err != nil:
 		return q, name, err
 	case len(found.Jobs) == 0:
-		return q, name, cmp.Or(append(found.Problems, notFound("this job is not dead now"))...)
+		return q, name, cmp.Or(append(found.Problems, notFound("this job is no longer dead"))...)
 	}
 	return q, found.Jobs[0].Name, nil
 }
@@ -127,13 +127,13 @@ var jobActions = map[string]struct {
 	verb, text, done string
 	danger           bool
 }{
-	"cancel":         {"Cancel", "No worker gets it, and it becomes no dead letter. Other groups of the topic still get it.", "is cancelled", true},
-	"cancel running": {"Cancel", "It is finished, and becomes no dead letter. Its worker is told when it extends the lock, unless it uses AMQP. What the worker has done so far stays done.", "is cancelled", true},
-	"run":            {"Run", "It is due now. Earlier jobs with its key still come first, and the limits of the queue hold.", "is due now", false},
+	"cancel":         {"Cancel", "The job will not be delivered, and does not become a dead letter. Other groups of the topic still receive it.", "is cancelled", true},
+	"cancel running": {"Cancel", "The job ends, and does not become a dead letter. Its worker finds out when it next extends the visibility timeout, except over AMQP. Work that is already done is not rolled back.", "is cancelled", true},
+	"run":            {"Run", "The job becomes due now. Earlier jobs with its key still come first, and the limits of the queue still apply.", "is due now", false},
 	"reschedule":     {"Reschedule", "With order by key, later jobs with its key wait for it.", "is rescheduled", false},
-	"retry":          {"Retry", "It is delivered again as if it were new.", "is retried", false},
-	"edit":           {"Edit and retry", "A corrected copy with the same key takes its place, and gets a new name.", "is retried", false},
-	"delete":         {"Delete", "Its dead letter is removed, so no redrive brings it back.", "is deleted", true},
+	"retry":          {"Retry", "The job is delivered again as if it were new.", "is retried", false},
+	"edit":           {"Edit and retry", "A corrected copy with the same key replaces the job, and gets a new name.", "is retried", false},
+	"delete":         {"Delete", "Its dead letter is removed, so the job can no longer be redriven.", "is deleted", true},
 }
 
 // jobToChange returns the call for the request's action, without what its form says.
@@ -142,7 +142,7 @@ func (r *request) jobToChange() (q queueLink, call queuewire.JobCall, err error)
 		return q, call, err
 	}
 	if _, ok := jobActions[r.get("action")]; !ok {
-		return q, call, invalid("the address names no action for a job")
+		return q, call, invalid("the URL does not specify a valid action for a job")
 	}
 	if call.Group, call.Action = q.Group, queuewire.JobAction(r.get("action")); call.Action == "edit" {
 		call.Action = queuewire.RetryJob

@@ -54,7 +54,7 @@ func (r *request) selection(q queueLink) (s jobs.Selection, err error) {
 		p, partitionErr := strconv.ParseUint(partition, 10, 31)
 		o, offsetErr := strconv.ParseUint(offset, 10, 62)
 		if partitionErr != nil || offsetErr != nil {
-			return s, invalid("%.40q names no job; write its partition and offset, as in 0-17", id)
+			return s, invalid("%.40q is not a job; specify its partition and offset, as in 0-17", id)
 		}
 		s.Only = append(s.Only, jobs.Span{Partition: int32(p), First: int64(o), Last: int64(o)})
 	}

@@ -35,10 +35,10 @@ type jobAction struct {
 
 var (
 	deleting = jobAction{
-		Verb: "Delete", Text: "No worker gets them any more. Other groups of the topic are not affected.", Danger: true, path: "/jobs/delete", done: "deleted",
+		Verb: "Delete", Text: "The jobs will not be delivered. Other groups of the topic are not affected.", Danger: true, path: "/jobs/delete", done: "deleted",
 	}
 	redriving = jobAction{
-		Verb: "Redrive", Text: "They are delivered again as if they were new, to this queue and no other.", path: "/jobs/redrive", done: "redriven",
+		Verb: "Redrive", Text: "The jobs are delivered again as if they were new, and only to this queue.", path: "/jobs/redrive", done: "redriven",
 		Action: jobs.Action{Redrive: true},
 	}
 	retryingNow = jobAction{
@@ -58,7 +58,7 @@ func (r *request) jobsToChange() (q queueLink, s jobs.Selection, err error) {
 	switch {
 	case err != nil:
 	case r.get("state") == "locked":
-		err = invalid("a locked job belongs to its worker")
+		err = invalid("locked jobs cannot be changed here, because workers hold them")
 	case r.get("all") != "" && s.Only == nil:
 		s.Ends, err = r.ends()
 	case r.get("all") != "" || s.Only == nil:
@@ -137,13 +137,13 @@ func reached(changed queuewire.ChangedJobs) int64 {
 func (a jobAction) result(changed queuewire.ChangedJobs, fewer bool) string {
 	text := fmt.Sprintf("%s %s.", units.Plural(changed.Done, "job"), a.done)
 	if changed.Locked > 0 {
-		text += fmt.Sprintf(" Left out, because a worker has them: %s.", units.FormatCount(changed.Locked))
+		text += fmt.Sprintf(" Skipped because workers hold them: %s.", units.FormatCount(changed.Locked))
 	}
 	if changed.Gone > 0 {
 		text += fmt.Sprintf(" Still dead, because the topic does not have their records any more: %s. Redrive these again with “Publish copies”.", units.FormatCount(changed.Gone))
 	}
 	if fewer {
-		text += " The others have changed their state meanwhile."
+		text += " The other jobs changed state in the meantime."
 	}
 	return text
 }

@@ -89,7 +89,7 @@ func (r *request) health() error {
 	queues, active, queuesErr := r.summarizeQueues()
 	checking.Wait()
 	if len(active.silent) > 0 {
-		view.Errors = append(view.Errors, "It is not known whether the groups on "+admin.NodesText(active.silent)+" are stuck or fall behind. A node does not tell that if it is down.")
+		view.Errors = append(view.Errors, "It is not known whether the groups on "+admin.NodesText(active.silent)+" are stuck or falling behind, because no report was received. Check that all nodes are running.")
 	}
 	if queuesErr != nil {
 		view.Errors = append(view.Errors, "The queues cannot be checked. "+errorText(queuesErr))
@@ -145,7 +145,7 @@ func (r *request) showFindings(view *healthView, found []finding.Finding) {
 	}
 	if s := view.Cluster; s != nil && len(s.Offline)+len(s.UnderReplicated) > 0 {
 		last := &view.Problems[len(s.Problems)-1] // problems come first, and end with those of partitions
-		last.Name = "Topics with such partitions"
+		last.Name = "Affected topics"
 		last.URL = r.url("/topics", "sort", "state")
 	}
 }

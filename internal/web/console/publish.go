@@ -130,7 +130,7 @@ func (r *request) draftRecord(d *draft) (*kgo.Record, error) {
 	}
 	switch {
 	case r.get("value-null") != "" && len(value) > 0:
-		return nil, invalid("a tombstone has no value; remove the value or the tick")
+		return nil, invalid("a tombstone has no value; remove the value, or clear the Tombstone checkbox")
 	case r.get("value-null") != "":
 		record.Value = nil
 	case d.Value.Large:
@@ -174,7 +174,7 @@ func (r *request) publishRecord() error {
 	}
 	partition, err := r.number("to-partition", -1)
 	if err != nil || partition < -1 || partition != int64(int32(partition)) {
-		return invalid("there is no partition %.40q; write a number, or leave the field empty", r.get("to-partition"))
+		return invalid("there is no partition %.40q; enter a number, or leave the field empty", r.get("to-partition"))
 	}
 	line, err := json.Marshal(admin.RecordOf(record))
 	if err != nil {

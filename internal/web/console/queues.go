@@ -31,7 +31,7 @@ func (r *request) queueLink(q admin.Queue) queueLink { return queueLink{Queue: q
 // queue returns the queue that the request names. The group is by default the one with the topic's name.
 func (r *request) queue() (queueLink, error) {
 	if r.get("topic") == "" {
-		return queueLink{}, invalid("the address names no queue")
+		return queueLink{}, invalid("the URL does not specify a queue")
 	}
 	return queueLink{admin.Queue{Topic: r.get("topic"), Group: cmp.Or(r.get("group"), r.get("topic"))}, r, r.get("in")}, nil
 }
@@ -244,7 +244,7 @@ func (r *request) queueHead(current string) (*queueHead, error) {
 		{"delayed", "Delayed", "until later", s.Delayed},
 		{queuewire.Retrying, "Retrying", "delayed after a failure", s.Retrying},
 		{"blocked", "Blocked", "by key or transaction", s.Blocked},
-		{admin.DeadState, "Dead", "failed for good", s.Dead},
+		{admin.DeadState, "Dead", "failed permanently", s.Dead},
 	}}
 	h.MayPublish, h.MayDiscard = r.may(queue.OpPublish, q.Topic, ""), r.may(queue.OpDiscard, q.Topic, q.Group)
 	if s.NoTopic {
@@ -294,7 +294,7 @@ func (r *request) queuePage() error {
 	view.Charts = queueCharts(figures)
 	if view.Advice = r.queues.Advice(r.ctx, r.caller, h.Group); view.Advice != nil { // the rest is of use without it
 		if len(view.Advice.Topics) > 1 {
-			view.Charts.Missing = strings.TrimSpace("The charts and the advice count all topics of group " + h.Group + ". " + view.Charts.Missing)
+			view.Charts.Missing = strings.TrimSpace("The charts and the advice cover all topics of group " + h.Group + ". " + view.Charts.Missing)
 		}
 		view.Trouble = groupTrouble(view.Advice)
 	}

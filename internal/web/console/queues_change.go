@@ -70,7 +70,7 @@ func (r *request) queueToDiscard() (queueLink, error) {
 func (r *request) ends() (jobs.Cursor, error) {
 	ends, err := jobs.ParseCursor(r.get("ends"))
 	if err != nil || ends == nil {
-		return nil, invalid("the request does not say at which offsets it ends; load the page again")
+		return nil, invalid("the request has no end offsets; load the page again")
 	}
 	return ends, nil
 }
@@ -92,8 +92,8 @@ func (r *request) purgeDialog() error {
 	amount := units.Plural(would.Jobs, "job")
 	return r.confirm(confirmation{
 		Title: fmt.Sprintf("Purge %s from queue %s?", amount, q.Title()),
-		Text: "No worker gets the jobs that are ready, delayed or blocked, and they become no dead letters. " +
-			"Locked jobs, dead jobs and jobs that are published from now on stay. Other groups of the topic are not affected.",
+		Text: "This removes all ready, delayed and blocked jobs. They do not become dead letters. " +
+			"Locked jobs, dead jobs and jobs that are published from now on are kept. Other groups of the topic are not affected.",
 		Button: "Purge " + amount, Action: q.URL("/queue/purge", "ends", log.Ends(), "topic-id", log.IDText()), Danger: true,
 	})
 }
@@ -129,11 +129,11 @@ type queueSetting struct {
 
 // mainSettings are the configs that people change most, with what the manual calls them.
 var mainSettings = [][2]string{
-	{setting.Visibility, "Lock time"},
-	{setting.MaxRunningTime, "Longest running time"},
-	{setting.Deliveries, "Deliveries"},
+	{setting.Visibility, "Visibility timeout"},
+	{setting.MaxRunningTime, "Maximum running time"},
+	{setting.Deliveries, "Delivery limit"},
 	{setting.Backoff, "Backoff"},
-	{setting.MaxBackoff, "Longest backoff"},
+	{setting.MaxBackoff, "Maximum backoff"},
 	{setting.DeadLetters, "Dead letters"},
 	{setting.Order, "Order"},
 	{setting.ReplaceWaiting, "Replacement limit"},
@@ -145,7 +145,7 @@ var mainSettings = [][2]string{
 	{setting.Concurrency, "Concurrency limit"},
 	{setting.TTL, "Time to live"},
 	{setting.MaxJobs, "Maximum length"},
-	{setting.DedupWindow, "No duplicates"},
+	{setting.DedupWindow, "Deduplication window"},
 }
 
 // noLimit has the numbers that turn a limit off.
@@ -227,7 +227,7 @@ func (r *request) changeQueueSetting() error {
 	name, value := r.get("config"), new(strings.TrimSpace(r.get("value")))
 	message := name + " is changed."
 	if r.get("reset") != "" {
-		value, message = nil, name+" has its default again."
+		value, message = nil, name+" was reset to its default."
 	}
 	if !r.isSure() {
 		switch effect, err := r.effectOfSetting(q.Queue, name, value); {

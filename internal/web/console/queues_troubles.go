@@ -33,13 +33,13 @@ func groupTrouble(a *advice.Advice) *trouble {
 func troubleOf(f jobs.Finding) trouble {
 	switch f.Kind {
 	case jobs.Stuck:
-		return trouble{f, cmp.Or(f.Told, "see what the consumers do before you start more"), "locked"}
+		return trouble{f, cmp.Or(f.Told, "check whether the consumers hang before you start more"), "locked"}
 	case jobs.Failing:
 		return trouble{f, "find out why the records fail before you start more consumers", ""}
 	case jobs.OldRecords:
 		return trouble{f, "look at the oldest records", "ready"}
 	case jobs.NoConsumers:
-		return trouble{f, "start one, or delete the group if it is not used any more", ""}
+		return trouble{f, "start a consumer, or delete the group if it is no longer used", ""}
 	case jobs.Paused:
 		return trouble{f, "resume it", ""}
 	case jobs.CutOff:
@@ -49,7 +49,7 @@ func troubleOf(f jobs.Finding) trouble {
 	case jobs.LockLimit:
 		return trouble{f, "raise " + setting.MaxLocks + " in its settings", "locked"}
 	case jobs.DeadJobs:
-		return trouble{f, "see why, and then redrive or delete", "dead"}
+		return trouble{f, seeAndRedrive, "dead"}
 	case jobs.HoldsDead:
 		return trouble{f, seeAndRedrive, "ready"}
 	}
@@ -63,7 +63,7 @@ func listedTrouble(s jobs.QueueSummary, f jobs.Finding) trouble {
 	case f.Kind == jobs.WithoutTopic:
 		t.Fix = admin.Remedy(s.QueueState, f)
 	case f.Kind == jobs.NoWorkers:
-		t.Fix = "start one with: fanfold queue work " + s.Key().Args() + " --exec COMMAND"
+		t.Fix = "start a worker with: fanfold queue work " + s.Key().Args() + " --exec COMMAND"
 	case isAboutRetries(s.QueueState, f):
 		t.Fix = "see their errors"
 		t.State = queuewire.Retrying

@@ -92,7 +92,7 @@ func (r *request) readRecord(topic string) (*kgo.Record, error) {
 		return nil, err
 	}
 	if partition < 0 || offset < 0 {
-		return nil, invalid("name the partition and the offset of a record")
+		return nil, invalid("specify the partition and the offset of a record")
 	}
 	return jobs.ReadRecord(r.ctx, r.admin.Cluster(), topic, partition, offset)
 }
@@ -113,9 +113,9 @@ func (r *request) recordView() (*recordView, error) {
 		case err != nil:
 			return nil, err
 		case record.Offset >= committed.End:
-			v.Hidden = "This record belongs to an open transaction, or comes after one. Consumers that read only committed records have not got it yet."
+			v.Hidden = "This record belongs to an open transaction, or comes after one. Consumers that read only committed records cannot see it yet."
 		case len(committed.Records) == 0 || committed.Records[0].Offset != record.Offset:
-			v.Hidden = "The transaction of this record was aborted. Consumers that read only committed records never get it."
+			v.Hidden = "The transaction of this record was aborted. Consumers that read only committed records never see it."
 		}
 	}
 	return v, nil

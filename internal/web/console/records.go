@@ -61,13 +61,13 @@ func (r *request) recordPosition() (admin.Position, error) {
 	case "offset":
 		offset, err := r.number("offset", -1)
 		if err == nil && offset < 0 {
-			err = invalid("write an offset, from 0 on")
+			err = invalid("enter an offset of 0 or more")
 		}
 		return admin.Position{Kind: admin.AtOffset, N: offset}, err
 	case "time":
 		t, err := r.time("time")
 		if err == nil && t.IsZero() {
-			err = invalid("write a time, such as 2026-01-31 12:00 or -1h")
+			err = invalid("enter a time, such as 2026-01-31 12:00 or -1h")
 		}
 		return admin.Position{Kind: admin.AtTime, N: max(t.UnixMilli(), 0)}, err
 	}

@@ -124,7 +124,7 @@ func (r *request) download(name, contentType string) error {
 		<-r.turn
 		r.turn = r.console.downloads
 	default:
-		return &queueapi.Error{Kind: queueapi.Throttled, Text: "too many downloads run on this node; try again when one has finished"}
+		return &queueapi.Error{Kind: queueapi.Throttled, Text: "too many downloads are running on this node; try again when one has finished"}
 	}
 	r.downloading = true
 	r.limit(downloadWithin)
@@ -142,13 +142,13 @@ var failures = map[queueapi.Kind]struct {
 	status int
 	title  string
 }{
-	queueapi.Invalid:         {http.StatusBadRequest, "This is not valid"},
+	queueapi.Invalid:         {http.StatusBadRequest, "Invalid request"},
 	queueapi.Unauthenticated: {http.StatusUnauthorized, "Sign in"},
-	queueapi.Denied:          {http.StatusForbidden, "A right is missing"},
+	queueapi.Denied:          {http.StatusForbidden, "Permission denied"},
 	queueapi.NotFound:        {http.StatusNotFound, "Not found"},
-	queueapi.TooLarge:        {http.StatusRequestEntityTooLarge, "This is too large"},
+	queueapi.TooLarge:        {http.StatusRequestEntityTooLarge, "Request too large"},
 	queueapi.Throttled:       {http.StatusTooManyRequests, "Too many requests"},
-	queueapi.Unavailable:     {http.StatusServiceUnavailable, "The cluster does not answer"},
+	queueapi.Unavailable:     {http.StatusServiceUnavailable, "The cluster is not responding"},
 }
 
 // fail answers with an error: as text for the script, or as a page.
@@ -160,7 +160,7 @@ func (r *request) fail(err error) {
 	failure, known := failures[e.Kind]
 	if _, ours := err.(*bug); ours { //nolint:errorlint // it is never wrapped
 		r.console.cfg.Logger.Error("a page of the console cannot be shown", "path", r.http.URL.Path, "cause", err)
-		failure.status, failure.title = http.StatusInternalServerError, "This page has a fault"
+		failure.status, failure.title = http.StatusInternalServerError, "Internal error"
 	} else if !known {
 		failure.status, failure.title = http.StatusConflict, "This cannot be done"
 	}

@@ -136,7 +136,7 @@ func (r *request) readForm(most int64) error {
 }
 
 func formTooLarge(most int64) error {
-	return &queueapi.Error{Kind: queueapi.TooLarge, Text: "the console takes at most " + units.FormatBytes(most) + " at a time, and this is more"}
+	return &queueapi.Error{Kind: queueapi.TooLarge, Text: "the request is too large: the console accepts at most " + units.FormatBytes(most)}
 }
 
 // get returns a parameter of the form or the query.

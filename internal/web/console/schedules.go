@@ -65,7 +65,7 @@ func (r *request) createSchedule() error {
 
 func (r *request) deleteScheduleDialog() error {
 	return r.confirm(confirmation{
-		Title: "Delete schedule " + r.get("name") + "?", Text: "Its jobs that are already published stay.", Button: "Delete schedule",
+		Title: "Delete schedule " + r.get("name") + "?", Text: "Jobs that it has already published are kept.", Button: "Delete schedule",
 		Action: r.url("/schedule/change", "name", r.get("name"), "action", queuewire.DeleteSchedule), Danger: true,
 	})
 }

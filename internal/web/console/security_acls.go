@@ -70,7 +70,7 @@ func (r *request) aclWords() (admin.ACLWords, error) {
 		w.Name = "" // the form hides the field
 	}
 	if w.User == "" {
-		return w, invalid("write the name of a user")
+		return w, invalid("enter the name of a user")
 	}
 	return w, nil
 }
@@ -85,12 +85,12 @@ func (r *request) aclRights() (rights []admin.ACLWords, gaps []string, _ error) 
 	role := map[string]*string{"producer": &roles.Producer, "worker": &roles.Worker, "observer": &roles.Observer, "operator": &roles.Operator}[r.get("role")]
 	if role == nil {
 		if w.Operations == "" {
-			return nil, nil, invalid("tick at least one operation")
+			return nil, nil, invalid("select at least one operation")
 		}
 		return []admin.ACLWords{w}, nil, nil
 	}
 	if *role = strings.TrimSpace(r.get("queue")); *role == "" {
-		return nil, nil, invalid("write the name of a queue")
+		return nil, nil, invalid("enter the name of a queue")
 	}
 	return roles.Rights(r.ctx, r.admin, w)
 }
@@ -162,14 +162,14 @@ func (r *request) checkACL() error {
 	}
 	from, err := netip.ParseAddr(cmp.Or(w.Host, "127.0.0.1"))
 	if err != nil {
-		return invalid("%q is no IP address", w.Host)
+		return invalid("%q is not an IP address", w.Host)
 	}
 	rules, err := w.Rules()
 	if err != nil {
 		return invalid("%v", err)
 	}
 	if !admin.IsOneRight(rules) {
-		return invalid("name one operation and one resource, without *")
+		return invalid("specify one operation and one resource, without *")
 	}
 	rule := &rules[0]
 	checked, err := admin.CheckACL(r.ctx, r.admin, acl.Asker{Principal: rule.Principal, Host: acl.PlainAddr(from)}, rule.Operation, rule.Type, rule.Name)

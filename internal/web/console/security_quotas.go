@@ -68,7 +68,7 @@ func (r *request) quotaDialog() error {
 func (r *request) saveQuota() (err error) {
 	of, limits := r.quotaEntity(), map[string]float64{}
 	if *of == (admin.QuotaEntity{}) {
-		return invalid("write a user, a client id or an address")
+		return invalid("enter a user, a client id or an address")
 	}
 	if r.get("replace") != "" {
 		limits = of.NoLimits()
@@ -81,7 +81,7 @@ func (r *request) saveQuota() (err error) {
 		}
 	}
 	if len(limits) == 0 {
-		return invalid("write at least one limit")
+		return invalid("enter at least one limit")
 	}
 	if err := admin.AlterQuota(r.ctx, r.admin, *of, limits); err != nil {
 		return err

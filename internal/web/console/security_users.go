@@ -100,7 +100,7 @@ func (r *request) saveUser() error {
 }
 
 func (r *request) deleteUserDialog() error {
-	text := "The user can no longer log in, and its access keys are deleted. Its ACLs and quotas stay."
+	text := "The user can no longer log in, and its access keys are deleted. Its ACLs and quotas are kept."
 	if r.get("name") == r.caller.Principal.Name {
 		text = "This is you: you will be signed out. " + text
 	}
@@ -118,7 +118,7 @@ func (r *request) deleteUser() error {
 func (r *request) createKeyDialog() error {
 	return r.confirm(confirmation{
 		Title: fmt.Sprintf("Create an access key for %q?", r.get("name")), Button: "Create key", Action: r.here(),
-		Text: "Programs for SQS and SNS sign their requests with it, and have this user's rights.",
+		Text: "SQS and SNS clients sign their requests with the key, and get this user's permissions.",
 	})
 }
 

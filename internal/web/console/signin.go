@@ -49,9 +49,9 @@ func (r *request) login() error {
 func (r *request) whyNotAnonymous() string {
 	switch anonymous := r.console.cfg.Anonymous; {
 	case anonymous == gateway.Nobody:
-		return "this console needs a login; to open it to everybody who can reach it, start the broker with console.anonymous=true"
+		return "this console requires authentication; to open it to everybody who can reach it, start the broker with console.anonymous=true"
 	case gateway.MayBeRebound(r.http, anonymous) && !r.console.isOwnHost(r.http.Host):
-		return fmt.Sprintf("without a login, open this node as localhost or by its IP address, or add %s to console.hosts", r.http.Host)
+		return fmt.Sprintf("for anonymous access, open this node as localhost or by its IP address, or add %s to console.hosts", r.http.Host)
 	}
 	return ""
 }

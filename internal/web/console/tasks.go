@@ -77,7 +77,7 @@ func (r *request) startTask(t task) error {
 		c.tasks.change(func() {
 			s.Finished, s.Message = true, message
 			if failure != nil && ctx.Err() != nil {
-				s.Error = "It was stopped before the end. What was done stays done."
+				s.Error = "The action was stopped before the end. Changes that were already made are not rolled back."
 			} else if failure != nil {
 				s.Error = errorText(failure)
 			}
@@ -113,7 +113,7 @@ func (c *Console) addTask(s *taskState, run func()) error {
 	case c.open.Err() != nil:
 		return &queueapi.Error{Kind: queueapi.Unavailable, Text: "the node is stopping; use another one"}
 	case running >= maxRunningTasks:
-		return &queueapi.Error{Kind: queueapi.Throttled, Text: "too many long actions run on this node; try again when one has finished"}
+		return &queueapi.Error{Kind: queueapi.Throttled, Text: "too many bulk actions are running on this node; try again when one has finished"}
 	case len(c.tasks.all) >= maxKeptTasks:
 		oldest := slices.IndexFunc(c.tasks.all, func(other *taskState) bool { return other.Finished })
 		c.tasks.all = slices.Delete(c.tasks.all, oldest, oldest+1)
@@ -129,7 +129,7 @@ func (r *request) showTask(template string, call tasksCall) error {
 		found = r.askTasks(call, oneTaskWithin)
 	}
 	if len(found) == 0 {
-		return notFound("no node that answers knows the action; if its node was restarted, the action has stopped")
+		return notFound("the action was not found on any reachable node; if its node was restarted, the action has stopped")
 	}
 	if found[0].Finished {
 		r.w.Header().Set("Fanfold-Finished", "true")

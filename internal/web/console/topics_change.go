@@ -85,7 +85,7 @@ func (r *request) growTopic() error {
 	name := r.get("name")
 	partitions, err := r.topicSize("partitions", math.MaxInt32)
 	if err != nil || partitions < 0 {
-		return cmp.Or(err, invalid("write the new number of partitions"))
+		return cmp.Or(err, invalid("enter the new number of partitions"))
 	}
 	change := admin.TopicChanges{Partitions: int32(partitions)}
 	removes, err := r.topicWouldRemove(change, queuewire.Preview{Topic: name, Partitions: change.Partitions})

@@ -40,11 +40,11 @@ func (r *request) hangingTransactions() error {
 func (r *request) abortTransactionDialog() error {
 	c := confirmation{
 		Title: fmt.Sprintf("Abort the transaction of %q?", r.get("id")), Button: "Abort transaction", Action: r.here(), Danger: true,
-		Text: "Readers of committed records skip its records, and go on. Its producer is refused from then on, and has to start again.",
+		Text: "Consumers that read only committed records skip the aborted records and continue. The producer is fenced, and must be restarted.",
 	}
 	if r.get("id") == "" {
 		c.Title = fmt.Sprintf("Abort the transaction in partition %s of %q?", r.get("partition"), r.get("topic"))
-		c.Text = "Readers of committed records skip its records in this partition, and go on."
+		c.Text = "Consumers that read only committed records skip the aborted records in this partition and continue."
 	}
 	return r.confirm(c)
 }
@@ -57,7 +57,7 @@ func (r *request) stillOpen(id string) error {
 		return err
 	}
 	if len(found) == 0 || found[0].Started == nil || fmt.Sprint(found[0].Started.UnixMilli()) != r.get("started") {
-		return notFound("this transaction has ended meanwhile, so nothing was aborted")
+		return notFound("this transaction has already ended, so nothing was aborted")
 	}
 	return nil
 }

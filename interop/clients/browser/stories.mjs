@@ -288,7 +288,7 @@ await story("a group shows who reads what, and is reset after a preview", admin,
 
 await story("the transaction that holds a group up is found and aborted", admin, async (page) => {
   await open(page, "/groups");
-  await sees(row(page, "ledger"), "Waits for a transaction");
+  await sees(row(page, "ledger"), "Waiting for a transaction");
   await link(page, "ledger").click();
   await link(page, "checkout-7").click();
   await button(row(page, "payments"), "Abort…").click();
@@ -308,7 +308,7 @@ await story("a user gets a password, a role and a quota", admin, async (page) =>
   await button(row(page, "group thumbnails"), "Remove…").click();
   await button(page, "Remove rule").click();
   await sees(page, "1 rule, filtered");
-  await button(page, "Check a right…").click();
+  await button(page, "Check a permission…").click();
   await submit(page, { user: "resizer", resource: "thumbnails" }, "Check");
   await sees(dialog(page), "Allowed.");
   await page.keyboard.press("Escape");
@@ -364,7 +364,7 @@ await story("a broker that dies leaves the page, which says how old it is", admi
   await open(page, "/queues");
   await fetch(new URL("/kill", settings.url), { method: "POST" });
   try {
-    await sees(page.getByRole("alert"), /does not answer.*These figures are from \d{4}/);
+    await sees(page.getByRole("alert"), /is not responding.*These figures are from \d{4}/);
     await sees(page, "thumbnails");
   } finally {
     await fetch(new URL("/start", settings.url), { method: "POST" });

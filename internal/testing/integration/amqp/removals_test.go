@@ -227,6 +227,6 @@ func TestSilentLeaderMakesRemovalsUnknown(t *testing.T) {
 			t.Errorf("a change of no rule has waited for %s", took)
 		}
 		s.removes(s.removedBy(1, settingsOf("q", true, setting.TTL, "7200000")), "nothing")
-		s.removes(s.removedBy(1, settingsOf("q", false, setting.TTL, "1000")), `an unknown number of jobs of queue "q" (expiry; a node does not answer)`)
+		s.removes(s.removedBy(1, settingsOf("q", false, setting.TTL, "1000")), `an unknown number of jobs of queue "q" (expiry; a node is not responding)`)
 	})
 }

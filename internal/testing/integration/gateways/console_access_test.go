@@ -43,7 +43,7 @@ func TestSigningInAndOut(t *testing.T) {
 		return stranger.with("Cookie", pair)
 	}
 	first, second := signIn(), signIn()
-	first.get("/").want(200, "signer", "Sign out", "need the right to describe the cluster")
+	first.get("/").want(200, "signer", "Sign out", "need permission to describe the cluster")
 	first.post("/signout").leadsTo("/signin")
 	first.get("/").want(303)
 	second.get("/").want(200)

@@ -55,7 +55,7 @@ func TestAbortLeavesTheNextTransactionAlone(t *testing.T) {
 	b := site.browser("admin")
 	must(t, c.BeginTransaction())
 	must(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "next-transaction"}).FirstErr())
-	b.post("/transaction/abort?id=next-transaction&started=1").want(http.StatusNotFound, "has ended meanwhile")
+	b.post("/transaction/abort?id=next-transaction&started=1").want(http.StatusNotFound, "has already ended")
 	question := b.get(b.get("/transactions?q=next-transaction").find(`hx-get="(/transaction/abort[^"]*)"`))
 	b.agree(question).want(http.StatusOK, "is aborted")
 }

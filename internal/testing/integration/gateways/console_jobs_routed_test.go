@@ -63,7 +63,7 @@ func TestDeadJobsInOtherQueues(t *testing.T) {
 	direct.reject(1, "failed directly")
 	b.get("/overview/health").want(200, "parked has 1 dead letter", `href="/jobs?state=dead&topic=direct"`, "!queue work parked")
 
-	b.get(parked.path("/queue")).want(200, "holds dead letters", "in=parked&state=dead&topic=direct", "!queue work", "!Advised")
+	b.get(parked.path("/queue")).want(200, "holds dead letters", "in=parked&state=dead&topic=direct", "!queue work", "!Recommended")
 
 	routed := n.movingQueue("routed", "router", "amq.fanout")
 	list := routed.path("/jobs", "state", "dead")

@@ -161,7 +161,7 @@ func TestFromTheOverviewToADeadJobAndBack(t *testing.T) {
 	q.wantReady(3)
 	b.get(list).want(200, "There are no dead jobs")
 	b.get(strings.TrimPrefix(job.request, "GET ")).want(200, "ready", "!Why it failed").find(`(?s)id="job-attempts".*(SMTP 550).*was then redriven`)
-	b.get(q.path("/job", "state", "dead", "job", "0-0")).want(404, "This job is not dead now")
+	b.get(q.path("/job", "state", "dead", "job", "0-0")).want(404, "This job is no longer dead")
 	log, err := os.ReadFile(site.audit)
 	must(t, err)
 	if !regexp.MustCompile(`(?m)^.*story-operator.*ChangeJob.*retry story:0:0.*$`).Match(log) || !strings.Contains(string(log), "CONSOLE") {
@@ -196,7 +196,7 @@ func TestJobsByState(t *testing.T) {
 	b.post(q.path("/jobs/redrive"), "state", "ready", "job", "0-3").want(400)
 	b.post(q.path("/jobs/delete"), "state", "ready").want(400, "Select some jobs")
 	b.post(q.path("/jobs/delete"), "state", "ready", "all", "1").want(400)
-	b.finished(b.post(q.path("/jobs/delete"), "state", "ready", "job", "0-2", "job", "7-0", "total", "1")).want(200, "0 jobs deleted", "changed their state")
+	b.finished(b.post(q.path("/jobs/delete"), "state", "ready", "job", "0-2", "job", "7-0", "total", "1")).want(200, "0 jobs deleted", "changed state")
 	b.get("/queue?topic=missing").want(404, `There is no queue "missing"`)
 }
 
@@ -272,7 +272,7 @@ func TestPauseAndSettings(t *testing.T) {
 
 	const lock = "/queue/setting?topic=settings&config=share.record.lock.duration.ms"
 	b.post(lock, "value", "2m").want(200)
-	b.get("/queue/settings?topic=settings").want(200, "Lock time", "120000 (2m)")
+	b.get("/queue/settings?topic=settings").want(200, "Visibility timeout", "120000 (2m)")
 	b.post(lock, "value", "soon").want(400)
 	b.post(lock, "value", "1ms").want(400)
 	b.get(lock).want(200, `value="120000"`, "reset=1")
@@ -354,7 +354,7 @@ func TestFanOutAndCharts(t *testing.T) {
 	b.get("/routes?q=sns").want(200, "events", `value="42"`, "!amq.topic")
 
 	n.Broker.Queues(queue.Internal{}).Adviser.Look()
-	b.get("/").want(200, "Jobs ready <span>49</span>", "Lag of groups <span>30</span>", "!are missing")
+	b.get("/").want(200, "Jobs ready <span>49</span>", "Consumer lag <span>30</span>", "!are missing")
 	b.get("/queue?topic=orders").want(200, "Ready <span>42</span>", "Start 1 consumer")
 	b.get("/charts?group=analytics").want(200, "Lag <span>30</span>")
 	b.get("/overview/health").want(200, "it has 42 jobs ready, and no worker")

@@ -289,7 +289,7 @@ func TestBadRequestsOfTheHTTPAPI(t *testing.T) {
 			{"DELETE /v1/queues/dlq.q?topics=true", "", 409, "nothing was deleted"},
 			{"PUT /v1/queues/r", `{"dead_letter_topic":"r"}`, 400, "another dead-letter topic"},
 			{"PUT /v1/queues/" + strings.Repeat("r", 247), "", 400, "another dead-letter topic"},
-			{"PUT /v1/queues/r", `{"backoff":"1h","max_backoff":"1s"}`, 400, "longest backoff"},
+			{"PUT /v1/queues/r", `{"backoff":"1h","max_backoff":"1s"}`, 400, "maximum backoff"},
 			{"PUT /v1/queues/r", `{"backoff":"1s","configs":{"fanfold.retry.backoff.ms":"5"}}`, 400, "twice"},
 			{"PUT /v1/queues/a%20b", "", 400, "a b"},
 			{"PUT /v1/queues/r", `{"configs":{"typo":"1"}}`, 400, "typo"},

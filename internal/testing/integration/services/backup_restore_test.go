@@ -233,7 +233,7 @@ func TestRestoredDeadLettersAreRedriven(t *testing.T) {
 		r.Republish(b, admin.Queue{Topic: "dlq.jobs", Group: "dlq.jobs"}, "once-more")
 		r.Republish(b, admin.Queue{Topic: "jobs", Group: "jobs"}, "other")
 		result, err := jobs.Redrive{Queue: admin.Queue{Topic: "other", Group: "other"}, From: "once-more"}.Run(t.Context(), r.Client.ChangeJobs)
-		if must(t, err); result.Jobs != 0 || !strings.Contains(result.Note, `is of queue "jobs"`) {
+		if must(t, err); result.Jobs != 0 || !strings.Contains(result.Note, `is from queue "jobs"`) {
 			t.Errorf("a redrive of another queue's dead letters says %+v", result)
 		}
 		r.Call(http.MethodPost, "jobs/jobs:0:2/retry?from=once-more", "")

@@ -230,7 +230,7 @@ func TestStartWithClocksSecondsApart(t *testing.T) {
 				}
 				s, err := admin.CheckCluster(r.T.Context(), r.Client)
 				r.Must(err)
-				want := fmt.Sprintf("by %v, and no majority decides, so delayed jobs", time.Duration(nodes-1)*apart)
+				want := fmt.Sprintf("by %v, and no majority of the nodes agrees on the time, so delayed jobs", time.Duration(nodes-1)*apart)
 				if !s.Well || !strings.Contains(fmt.Sprintf("%+v", s.Risks), want) {
 					r.T.Errorf("the status has %+v", s.Findings)
 				}

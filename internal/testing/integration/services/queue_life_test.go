@@ -81,7 +81,7 @@ func TestTakingOverATopicWithFewerReplicasIsReported(t *testing.T) {
 	t.Parallel()
 	for nodes, want := range map[int]string{
 		2: "has 1 replica of each partition, and that of a new queue would have 2", // by the setting of simulated nodes
-		3: "has only 1 replica, so the loss of one node can stop its jobs; to mend that, run: fanfold cluster protect",
+		3: "has only 1 replica, so the loss of one node can stop its jobs; to fix that, run: fanfold cluster protect",
 	} {
 		withQueue(t, nodes, queuewire.Spec{Replicas: 1}, func(g *queueRig) {
 			notes := g.create(queuewire.Spec{Queue: queueapi.Queue{Topic: "q", Group: "other"}}).Notes

@@ -153,7 +153,7 @@ func TestGoingBackIsRefusedWhileStoreIsDown(t *testing.T) {
 		for _, fault := range []storetest.Fault{storetest.Fail, storetest.Hang} {
 			r.store.SetFault(fault)
 			_, err := rewind.Run(r.T.Context(), r.Client)
-			r.wantText(err, "when the store answers")
+			r.wantText(err, "when the object store responds")
 			r.submit("new")
 			r.settle("ack", r.next("new"))
 		}

@@ -78,13 +78,13 @@ func TestHealthOfAFailingQueue(t *testing.T) {
 		l.runJobs(5, "nack")
 		l.advance(2 * time.Minute)
 		l.wantHealth("retrying")
-		if a := l.advice(); a.State != advice.OK || !strings.Contains(a.Text, "5 records wait for a retry") {
+		if a := l.advice(); a.State != advice.OK || !strings.Contains(a.Text, "5 records are waiting for a retry") {
 			l.t.Errorf("with a few retries: %+v", a)
 		}
 		l.runJobs(45, "nack")
 		l.advance(15 * time.Minute)
 		l.wantHealth("failing", finding.Failing)
-		if a := l.advice(); a.State != advice.Poison || !strings.Contains(a.Text, "50 records wait for a retry") {
+		if a := l.advice(); a.State != advice.Poison || !strings.Contains(a.Text, "50 records are waiting for a retry") {
 			l.t.Errorf("long after the last failure: %+v", a)
 		}
 		for range 4 {

@@ -76,14 +76,14 @@ const zone = {
     const request = (part.request = new AbortController());
     const began = Date.now();
     // A slow answer may still come. Until then the page says that its figures are old.
-    const slow = setTimeout(() => (part.failure = "The broker does not answer."), ANSWER_WITHIN_MS);
+    const slow = setTimeout(() => (part.failure = "The broker is not responding."), ANSWER_WITHIN_MS);
     try {
       const answer = await fetch(element.dataset.live || location.href, { headers: { "HX-Request": "true" }, signal: request.signal });
       const text = await answer.text();
       part.due = Date.now() + ("every" in element.dataset ? pauseOf(element) : Math.min(Math.max(REFRESH_MS, REST * (Date.now() - began)), LONGEST_MS));
       if (answer.status === 401) return signInAgain();
       if (!answer.ok) {
-        const why = answer.headers.has("Fanfold-Error") ? text : `The broker does not answer (HTTP ${answer.status}).`;
+        const why = answer.headers.has("Fanfold-Error") ? text : `The broker is not responding (HTTP ${answer.status}).`;
         if (part.empty) element.replaceChildren(Object.assign(document.createElement("p"), { className: "notice", textContent: why }));
         part.failure = part.empty ? "" : why;
         part.due = answer.status < 500 && part.empty ? Infinity : Date.now() + REFRESH_MS;
@@ -97,7 +97,7 @@ const zone = {
         refreshPage();
       }
     } catch {
-      if (!request.signal.aborted) Object.assign(part, { failure: "The broker does not answer.", due: Date.now() + 2000 });
+      if (!request.signal.aborted) Object.assign(part, { failure: "The broker is not responding.", due: Date.now() + 2000 });
     } finally {
       clearTimeout(slow);
       if (part.request === request) part.request = null;
@@ -169,7 +169,7 @@ const zone = {
     if (response.status < 400 && !next) return;
     event.preventDefault();
     if (response.status === 401) return signInAgain();
-    if (!next) return showError(sourceElement, response.headers.has("Fanfold-Error") ? text : `The broker does not answer (HTTP ${response.status}).`);
+    if (!next) return showError(sourceElement, response.headers.has("Fanfold-Error") ? text : `The broker is not responding (HTTP ${response.status}).`);
     one("#dialog").close();
     if (next === "here") {
       toast(text);
@@ -181,7 +181,7 @@ const zone = {
 
   document.addEventListener("htmx:error", (event) => {
     const ctx = event.detail.ctx;
-    showError(ctx?.sourceElement, `The broker does not answer.${ctx?.request?.method === "POST" ? " The change may have been made or not." : ""}`);
+    showError(ctx?.sourceElement, `The broker is not responding.${ctx?.request?.method === "POST" ? " The change may or may not have been made." : ""}`);
   });
 
   document.addEventListener("htmx:after:swap", (event) => {

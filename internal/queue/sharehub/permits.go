@@ -71,6 +71,7 @@ type permits struct {
 	asked   time.Time // when it was sent
 	asking  bool      // it has no answer yet
 	due     bool      // the next one is to be sent at once
+	short   bool      // the next one asks for more slots, because a fetch has had too few
 	changed bool      // the next one is to be sent after reportEvery
 	locked  int64     // how many jobs ran by the last one
 	stored  bool      // all locks were stored for the next leader
@@ -184,6 +185,11 @@ func (p *Partition) permitted(now time.Time, most int64) int64 {
 	}
 	if some && l.limits.Key.On() && (n > 0 || !l.asking) && p.awaitsKeys(most) {
 		n = 0
+	}
+	// Each finished job frees a slot, so no fetch may ever have to wait and ask, and all of them would stay short.
+	if some && n > 0 && l.queue.slots < min(l.queue.running+min(most, l.demand), l.limits.Queue.Concurrency) {
+		l.short = true
+		l.due = true
 	}
 	keysWait := !some && l.wanted > 0
 	if keysWait || some && n == 0 {

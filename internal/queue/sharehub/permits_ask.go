@@ -56,6 +56,7 @@ func (p *Partition) askPermits(l *permits) {
 	if now.Sub(l.asked) >= reportEvery {
 		l.ahead /= 2
 	}
+	l.short = false
 	l.asking, l.asked, l.due, l.changed, l.locked = true, now, false, false, l.queue.running
 	p.hub.wg.Go(func() {
 		grants, err := p.hub.cfg.Limiter.Ask(p.ctx, r)
@@ -82,9 +83,9 @@ func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool)
 		k.slots, k.starts = 0, 0
 	}
 	u := limiter.Use{Key: key, Started: k.started, Slots: k.slots, Starts: k.starts, Waits: k.want > 0}
-	// A fetch ends at the first key whose permits run out. So while one key is asked for, the few permits that others have
-	// left over are topped up too. Otherwise each of those keys would cut one more fetch short.
-	topUp := key != limiter.WholeQueue && l.wanted > 0 && l.spare(k, limit) > 0
+	// A fetch ends as soon as the permits of the queue or of one key run out. So a request for any of them also tops up
+	// the few permits that the others have left over. Otherwise each remainder would cut one more fetch short.
+	topUp := (l.wanted > 0 || l.queue.want > 0) && l.spare(k, limit) > 0 || l.short && k.slots > 0
 	if limit.Concurrency > 0 {
 		u.Running = k.running
 		if u.Waits {

@@ -61,7 +61,11 @@ func (s *story) checkChoice(taken, others []*job) {
 // be short because it gets the permits that earlier ones have left over.
 func (s *story) checkFull(b *batch, e eligible, taken, others []*job) {
 	m := &s.model
-	if b.paced || m.config.DeliveryCountLimit > 0 && slices.ContainsFunc(m.open[taken[0].Partition], mayComeAlone) {
+	if b.paced { // it asks for few permits, so it leaves a new remainder for the next take
+		s.lastWasShort = false
+		return
+	}
+	if m.config.DeliveryCountLimit > 0 && slices.ContainsFunc(m.open[taken[0].Partition], mayComeAlone) {
 		return
 	}
 	could := len(taken)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/heldjobs"
 )
 
 // Handler works on a message. If it returns nil, the message is done. After an error it comes
@@ -188,6 +190,7 @@ func (c *Client) subscribe(ctx context.Context, m *member, o *Options, work func
 		work(w.context(running), w, next)
 	}}
 	m.ready.more = m.pool.more
+	heldjobs.Attach(ctx, func() bool { return slices.ContainsFunc(m.partitions(), (*partition).busy) })
 	m.isolator = c.isolator
 	defer m.isolator.register(m)()
 	c.subscriptions.Add(1)

@@ -34,7 +34,12 @@ func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
 	} else {
 		r.openNode(archive, fromBackup)
 	}
-	want(t, r.ask("topic", "describe", "archive"), "local from offset 3 on") // so the earlier ones have come from the store
+	var described string
+	await(t, "a leader reports the tiered storage", func() bool { // the line is missing while the leadership moves
+		described = r.ask("topic", "describe", "archive")
+		return strings.Contains(described, "local from offset")
+	})
+	want(t, described, "local from offset 3 on") // so the earlier ones have come from the store
 	if fromBackup {
 		r.ask("cluster", "resume")
 	}

@@ -45,7 +45,7 @@ func (w *worker) awaitEmpty(ctx context.Context) error {
 			return nil
 		case err != nil:
 			return err
-		case !empty:
+		case !empty, w.held.Any():
 			checks = 0
 			continue
 		}

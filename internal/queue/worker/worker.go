@@ -17,6 +17,7 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/heldjobs"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -70,6 +71,7 @@ type worker struct {
 	killed   context.Context // running commands are ended when it ends
 	began    time.Time
 	guard    *guard
+	held     heldjobs.Probe
 
 	taken, running atomic.Int64   // jobs
 	unanswered     atomic.Int64   // acknowledgements
@@ -96,7 +98,7 @@ func (w *worker) run(ctx context.Context, c *client.Client) error {
 		w.mu.retries = map[jobPlace]bool{}
 		looking.Go(func() { end(w.awaitEmpty(taking)) })
 	}
-	err := c.Subscribe(taking, w.Queue.Topic, func(owned context.Context, job *client.Message) error {
+	err := c.Subscribe(w.held.Context(taking), w.Queue.Topic, func(owned context.Context, job *client.Message) error {
 		if v := w.take(taking, owned, job, end); v != nil {
 			return w.acknowledge(job, *v)
 		}

@@ -80,6 +80,8 @@ func (l *Log) syncLocked() error {
 		if to-rec.pos <= smallSyncBytes {
 			l.noteSmallSync()
 		}
+	} else if from, upTo := completedSteps(rec.pos, to); from < upTo {
+		vfs.StartWriteBack(file, from, upTo)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,6 +94,16 @@ func (l *Log) syncLocked() error {
 		l.mu.journalDirty = l.mu.journalSize > size
 	}
 	return nil
+}
+
+// writeBackBytes is the step in which a file goes to the disk while its syncs use the write-ahead log. Otherwise the
+// next checkpoint would write megabytes at once, and stall all other syncs on that disk.
+const writeBackBytes = 128 << 10
+
+// completedSteps returns the range of the steps that an append between two positions has filled. No later append
+// touches their pages, so each page is written once.
+func completedSteps(from, to int64) (start, end int64) {
+	return from - from%writeBackBytes, to - to%writeBackBytes
 }
 
 // syncFile syncs a file to which so many bytes were written since the last time.

@@ -116,3 +116,17 @@ func allocate(f File, from, to int64) error {
 	_, err := own.call("fallocate", func(fd int) (int, error) { return 0, unix.Fallocate(fd, 0, from, to-from) })
 	return err
 }
+
+// StartWriteBack starts to write a range of f to the disk, and does not wait for it. It makes nothing durable, but
+// leaves less for the next Sync to do.
+func StartWriteBack(f File, from, to int64) {
+	own := osFile{Borrow(f)}
+	if own.f == nil {
+		return
+	}
+	defer Return(f)
+	// Without a flag that waits, the call does not consume the file's write errors, so the next Sync reports them.
+	_, _ = own.call("sync_file_range", func(fd int) (int, error) {
+		return 0, unix.SyncFileRange(fd, from, to-from, unix.SYNC_FILE_RANGE_WRITE)
+	})
+}

@@ -39,3 +39,6 @@ func writevLoop(f io.WriterAt, bufs [][]byte, off int64) (int, error) {
 }
 
 func allocate(File, int64, int64) error { return errors.ErrUnsupported }
+
+// StartWriteBack does nothing, because only Linux can start to write a range of a file without waiting for it.
+func StartWriteBack(File, int64, int64) {}

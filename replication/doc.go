@@ -62,6 +62,7 @@
 //	follower commits entries that the leader has not shown to be its own   TestDivergentTailIsNotCommitted
 //	panics, or goes on, after an error of the store                        TestFollowersDiskFails, TestGroupFailsAndComesBack
 //	stands for election again and again on a failing disk                  TestGroupBacksOff, TestGroupFullDiskBurnsNoTerms
+//	replicates only after the leader's own sync                            TestLeaderAndFollowersSyncTogether
 //	chooses between new proposals and commits at random                    TestClusterLatencyUnderLoad
 //	compares errors by identity or by their text                           TestStoreNotFoundIsBare, TestStableStore
 //	does not show configurations to a plain FSM                            TestSnapshotBehindConfiguration

@@ -170,6 +170,7 @@ func (g *Group) startRaft(l *log.Log) error {
 	}
 	trans := newTransport(g.node.cfg.Router, g.cfg.ID, raft.ServerID(g.cfg.ServerID), st, g, bound, g.follows)
 	stable.enters = trans.enters
+	st.trans = trans
 	if found {
 		snaps.atStart.Store(&m)
 	}

@@ -21,8 +21,9 @@ import (
 // log, Extensions may also have the token of a proposal of this replica, or say that a
 // leader's batch was checked. These two are never stored or sent.
 type store struct {
-	g   *Group
-	log *log.Log
+	g     *Group
+	log   *log.Log
+	trans *transport // of the same instance; nil in a store without raft
 
 	broken chan struct{} // closed when the instance fails
 	due    atomic.Uint64 // newest stored index that raft will pass to its FSM
@@ -253,7 +254,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 	defer s.clear()
 	before, _ := s.log.Last()
 	offset := s.log.EndOffset()
-	if err := s.write(entries, s.log.AppendLeader); err != nil {
+	if err := s.write(entries, s.log.AppendLeader, s.syncAndReplicate); err != nil {
 		s.g.fail(s, err)
 		s.drop(tokens, err)
 		runtime.Goexit()
@@ -300,7 +301,7 @@ func (s *store) storeSent(logs []*raft.Log) error {
 	}
 	s.entries = entries
 	defer s.clear()
-	if err := s.write(entries, s.log.AppendFollower); err != nil {
+	if err := s.write(entries, s.log.AppendFollower, s.log.Sync); err != nil {
 		s.end(err)
 	}
 	if !s.fed { // must be done before the leader hears that this replica has them
@@ -324,7 +325,7 @@ func (s *store) storeSent(logs []*raft.Log) error {
 }
 
 // write appends entries, and syncs them if the topic's flush policy asks for it.
-func (s *store) write(entries []log.Entry, appendTo func([]log.Entry) error) error {
+func (s *store) write(entries []log.Entry, appendTo func([]log.Entry) error, syncLog func() error) error {
 	if s.g.failed(s) {
 		return errReplicaFailed
 	}
@@ -337,10 +338,20 @@ func (s *store) write(entries []log.Entry, appendTo func([]log.Entry) error) err
 	if !s.g.syncDue(s, entries) {
 		return nil
 	}
-	if err := s.log.Sync(); err != nil {
+	if err := syncLog(); err != nil {
 		return fmt.Errorf("sync: %w", err)
 	}
 	return nil
+}
+
+// syncAndReplicate syncs a leader's log, while the followers write and sync their copies (transport_early.go).
+func (s *store) syncAndReplicate() error {
+	if s.trans != nil && !s.g.lone.Load() {
+		index, term := s.log.Last()
+		s.trans.sendDuringSync(logPosition{index, term})
+		defer s.trans.endSync()
+	}
+	return s.log.Sync()
 }
 
 // drop fails proposals that were taken from the queue and not stored.

@@ -102,6 +102,8 @@ type transport struct {
 		gaveUp  uint64                 // the term in which this replica stopped leading and told others so
 		member  map[raft.ServerID]bool // nil: not known
 		waiting map[*waiter]struct{}
+		syncing logPosition // the last entry that this leader is syncing, or zero
+		lanes   map[raft.ServerID]*appendLane
 		contact map[raft.ServerID]contact // the last contact with each follower
 		greeted map[raft.ServerID]uint64  // the term of the greeting that is on its way to a follower
 	}
@@ -173,6 +175,7 @@ func newTransport(router *Router, group GroupID, local raft.ServerID, p payloads
 	t.segments, _ = o.(segmentTaker)
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	t.follows.Store(follows)
+	t.mu.lanes = map[raft.ServerID]*appendLane{}
 	t.mu.waiting = map[*waiter]struct{}{}
 	t.mu.contact = map[raft.ServerID]contact{}
 	t.mu.greeted = map[raft.ServerID]uint64{}
@@ -329,11 +332,24 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, a *raf
 		*resp = raft.AppendEntriesResponse{Term: a.Term, Success: true}
 		return nil
 	}
+	if isHeartbeat(a) {
+		return t.insist(id, a.Term, func(ctx context.Context) error { return t.beat(ctx, id, a, resp) })
+	}
+	if !t.adoptEarly(id, a, resp) {
+		if err := t.replicate(id, a, resp); err != nil {
+			return err
+		}
+	}
+	if resp.Success {
+		t.markIdle(id, a)
+	}
+	return nil
+}
+
+// replicate repeats an append request until the follower responds, or the request is no longer needed.
+func (t *transport) replicate(id raft.ServerID, a *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	again := false
 	return t.insist(id, a.Term, func(ctx context.Context) error {
-		if isHeartbeat(a) {
-			return t.beat(ctx, id, a, resp)
-		}
 		err := t.sendAppend(ctx, id, a, resp, again)
 		again = true
 		return err

@@ -283,10 +283,10 @@ func (f *shareFetchCall) acknowledge() {
 			continue
 		}
 		f.left.Add(1)
-		f.session.acknowledge(it.partition, it.acks, func(err error) {
+		f.session.acknowledge(it.partition, it.acks, f.session.acks.track(func(err error) {
 			it.ackErr = err
 			f.done(byCallback)
-		})
+		}))
 	}
 	if f.request.ShareSessionEpoch == epochFinal {
 		f.srv.endShareSession(f.session)

@@ -72,7 +72,7 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 		refuse(kerr.InvalidShareSessionEpoch, "acknowledgements need a session: ShareFetch begins one")
 		return
 	}
-	session, code := c.srv.shareSessions.resume(key, req.ShareSessionEpoch)
+	session, code := c.srv.shareSessions.resumeForAcks(key, req.ShareSessionEpoch)
 	if code != nil {
 		refuse(code, "")
 		return
@@ -110,6 +110,9 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 				continue
 			}
 			if len(in) == 0 {
+				if req.ShareSessionEpoch != queuewire.SeparateAckEpoch { // the next fetch's response leaves behind this one
+					answer = session.acks.track(answer)
+				}
 				session.acknowledge(partition, acks, answer)
 				continue
 			}

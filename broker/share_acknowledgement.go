@@ -109,7 +109,6 @@ func asDuration(value []byte, most time.Duration, to *time.Duration) bool {
 // acknowledge passes on what the session's member says about its records. A member that paces itself is Fanfold's
 // library, which repeats refused acknowledgements in parts. Other clients would lose all of them for one stopped job.
 func (s *shareSession) acknowledge(p *sharehub.Partition, acks []share.Acknowledgement, done func(error)) {
-	done = s.acks.track(done)
 	if s.selfPaced.Load() {
 		p.Acknowledge(s.key.member, acks, done)
 	} else {

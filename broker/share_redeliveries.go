@@ -11,13 +11,14 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// encode lays out the response. The few responses that have redeliveries, a loss limit or a request for results get their last section, the tagged fields,
+// encode lays out the response. Responses with jobs for Fanfold's library get their last section, the tagged fields,
 // from here, because the encoder is a public package that knows nothing of queues.
 func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	redeliveries := f.redeliveries()
 	lossLimit := f.lossLimit()
 	keepsResults := f.keepsResults()
-	if len(redeliveries) == 0 && lossLimit == 0 && !keepsResults {
+	ackMode := f.ackMode()
+	if len(redeliveries) == 0 && lossLimit == 0 && !keepsResults && ackMode == queuewire.AcksInSession {
 		chunks, _, err := f.encoder.Encode(h, &f.answer)
 		return chunks, err
 	}
@@ -28,6 +29,7 @@ func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	if keepsResults {
 		queuewire.SetKeepsResults(&tags)
 	}
+	queuewire.SetAckMode(&tags, ackMode)
 	queuewire.SetLossLimit(&tags, lossLimit)
 	queuewire.SetMaxRunning(&tags, units.Millis(f.answer.MaxRunningMillis))
 	f.answer.MaxRunningMillis = 0
@@ -41,6 +43,22 @@ func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	fields := tags.AppendEach(nil)
 	binary.BigEndian.PutUint32(chunks[0].Bytes, uint32(frameBytes+len(fields)-protocol.SizeBytes))
 	return append(chunks, protocol.Chunk{Bytes: fields, Tag: -1}), nil
+}
+
+// ackMode returns the strictest mode among the partitions that have records in this response.
+func (f *shareFetchCall) ackMode() queuewire.AckMode {
+	mode := queuewire.AcksGathered
+	hasRecords := false
+	for i := range f.items {
+		if taken := &f.items[i].taken; len(taken.Deliveries) > 0 {
+			mode = min(mode, taken.AckMode)
+			hasRecords = true
+		}
+	}
+	if !hasRecords || !f.reportsStarts {
+		return queuewire.AcksInSession
+	}
+	return mode
 }
 
 // keepsResults reports whether the member should report the results of the records in this response.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
@@ -103,6 +104,18 @@ func (s *shareSessions) remove(n *shareSession) {
 	if len(s.mu.byConn[n.conn]) == 0 {
 		delete(s.mu.byConn, n.conn)
 	}
+}
+
+// resumeForAcks is resume for a ShareAcknowledge request, which Fanfold's library may send outside the sequence.
+func (s *shareSessions) resumeForAcks(key shareSessionKey, epoch int32) (*shareSession, *kerr.Error) {
+	if epoch != queuewire.SeparateAckEpoch {
+		return s.resume(key, epoch)
+	}
+	n, code := s.resume(key, epochFinal) // this only finds the session
+	if code == nil && !n.selfPaced.Load() {
+		return nil, kerr.InvalidShareSessionEpoch
+	}
+	return n, code
 }
 
 // resume finds the session for a request. Its epoch is above 0, or −1 for the last request.

@@ -32,6 +32,7 @@ type member struct {
 	mustExist        bool // see Options.RequireQueue
 	client           *Client
 	kafka            *kgo.Client
+	acks             *kgo.Client       // has the second connection to each broker (session_separate.go), and connects on first use
 	groups           *groupcall.Sender // over kafka
 	decompressor     kgo.Decompressor
 	log              *slog.Logger
@@ -79,6 +80,11 @@ func (c *Client) newMember(queue string, o *Options, concurrency int) (*member, 
 	if err != nil {
 		return nil, err
 	}
+	m.acks, err = c.connect()
+	if err != nil {
+		m.kafka.Close()
+		return nil, err
+	}
 	m.groups = groupcall.Via(m.kafka)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, nil
@@ -93,6 +99,7 @@ func (m *member) join(ctx context.Context) error {
 	if err != nil {
 		m.cancel()
 		m.kafka.Close()
+		m.acks.Close()
 		return err
 	}
 	m.wg.Go(m.watch)
@@ -424,5 +431,6 @@ func (m *member) close(ctx context.Context) {
 	leave.GroupID, leave.MemberID, leave.MemberEpoch = m.group, m.id, -1
 	_, _ = leave.RequestWith(ctx, m.groups) // without it the group finds out by its time-out
 	m.kafka.Close()
+	m.acks.Close()
 	close(m.ended)
 }

@@ -121,6 +121,13 @@ func (m *member) measure(now time.Time) {
 	f.ahead = min(int(f.rate*aheadFor.Seconds()), mostAhead)
 }
 
+// prefetches reports whether the member asks for more messages than it has free handlers.
+func (m *member) prefetches() bool {
+	m.flow.Lock()
+	defer m.flow.Unlock()
+	return m.flow.ahead > 0
+}
+
 // setLossLimit takes the loss limit from a response with messages.
 func (m *member) setLossLimit(limit int) {
 	m.lossLimit.Store(int32(limit))

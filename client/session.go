@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -37,7 +38,7 @@ var retries = wait.Backoff{First: 20 * time.Millisecond, Max: 2 * time.Second}
 
 // session is the share session (KIP-932) of a member with one broker. Its goroutine sends one
 // fetch at a time, and acknowledgements with it. What is decided while the fetch waits is sent
-// behind it, on the same connection.
+// behind it, on the same connection. session_separate.go has a faster way for fast handlers.
 //
 // A session ends with its connection. A broker that keeps running then gives the messages to others,
 // and one that stops leaves them to this member. The next session says again what got no answer,
@@ -64,33 +65,36 @@ type session struct {
 	}
 
 	// These are used by run only.
-	life     atomic.Int32 // counts the sessions; others read it
-	epoch    int32        // of the next request; 0 begins a session
-	topic    [16]byte
-	reads    []int32       // the partitions of the session, of that topic
-	lock     time.Duration // as the broker told it last
-	fetching *call
-	telling  *call
-	gatherAt time.Time // when what was decided is sent behind the fetch; zero: nothing is known
-	tellAt   time.Time // not before that a request is sent that has only acknowledgements
-	renewAt  time.Time
-	retryAt  time.Time
-	failures int
-	broken   bool // the connection broke, and the broker may not know yet
+	life       atomic.Int32 // counts the sessions; others read it
+	epoch      int32        // of the next request; 0 begins a session
+	topic      [16]byte
+	reads      []int32       // the partitions of the session, of that topic
+	lock       time.Duration // as the broker told it last
+	fetching   *call
+	telling    *call
+	gatherAt   time.Time // when what was decided is sent behind the fetch; zero: nothing is known
+	tellAt     time.Time // not before that a request is sent that has only acknowledgements
+	renewAt    time.Time
+	retryAt    time.Time
+	ackMode    queuewire.AckMode // from the last response with messages
+	separateAt time.Time         // the second connection is not used before this time
+	failures   int
+	broken     bool // the connection broke, and the broker may not know yet
 }
 
 // call is a request on its way.
 type call struct {
-	life    int32
-	topic   [16]byte // of a fetch
-	sent    time.Time
-	room    int // messages that a fetch asks for
-	answers []told
-	last    bool // it ends the session
-	pushed  bool // another request was sent behind a fetch, so that it is answered
-	abandon context.CancelFunc
-	resp    kmsg.Response
-	err     error
+	life     int32
+	topic    [16]byte // of a fetch
+	sent     time.Time
+	room     int // messages that a fetch asks for
+	answers  []told
+	last     bool // it ends the session
+	separate bool // it uses the second connection
+	pushed   bool // another request was sent behind a fetch, so that it is answered
+	abandon  context.CancelFunc
+	resp     kmsg.Response
+	err      error
 }
 
 // told is what a request says about a partition's messages.
@@ -164,9 +168,7 @@ func (s *session) run() {
 		case c := <-s.results:
 			s.finish(c)
 		case <-s.wake:
-			if s.gatherAt.IsZero() {
-				s.gatherAt = time.Now().Add(gatherFor)
-			}
+			s.planAcks(time.Now())
 		case <-timer.C:
 		case <-s.member.ctx.Done():
 			return
@@ -198,7 +200,8 @@ func (s *session) step(now time.Time) bool {
 		return s.end(now, parts)
 	case s.epoch == 0:
 		return s.begin(parts)
-	case s.telling != nil && s.load.full(): // take no more jobs while acknowledgements are behind
+	case s.telling != nil && s.acksLag(now):
+		s.member.leaveLine(s) // so that the sessions with other brokers can fetch
 		return false
 	case s.telling != nil:
 		room := s.room(parts)
@@ -206,6 +209,8 @@ func (s *session) step(now time.Time) bool {
 			s.sendFetch(parts, nil, room) // right behind it
 		}
 		return room > 0
+	case s.separatesAcks(now):
+		return s.fetchOrAck(now, parts)
 	case s.fetching != nil:
 		return s.follow(now, parts)
 	}

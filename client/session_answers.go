@@ -32,6 +32,10 @@ func (s *session) finish(c *call) {
 			t.part.answered(t.answers, c.sent, s.lock, errUnsaid)
 			t.part.leader().hurry() // it may be another one by now
 		}
+		if c.separate { // the session itself may be intact, and its next request finds out
+			s.separateAt = time.Now().Add(separateRetryAfter)
+			return
+		}
 		s.member.returned(c.room, 0)
 		s.broken = c.err != nil || s.broken && !c.last
 		if s.epoch != 0 || c.err != nil {
@@ -48,6 +52,9 @@ func (s *session) finish(c *call) {
 		s.fetched(c, resp)
 	case *kmsg.ShareAcknowledgeResponse:
 		s.acknowledged(c, resp)
+	}
+	if now := time.Now(); s.separatesAcks(now) { // the next fetch will not carry refused acks or gaps
+		s.planAcks(now)
 	}
 }
 
@@ -73,6 +80,7 @@ func errorOf(code int16, text *string) error {
 // reset has the next request begin a new session.
 func (s *session) reset(err error) {
 	s.epoch, s.reads, s.gatherAt, s.renewAt = 0, nil, time.Time{}, time.Time{}
+	s.ackMode = queuewire.AcksInSession // the broker may come back as another version
 	s.member.leaveLine(s)
 	for _, p := range s.partitions() {
 		p.doubt()
@@ -185,6 +193,7 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 		}
 	}
 	if len(all) > 0 {
+		s.ackMode = queuewire.AckModeOf(&resp.UnknownTags)
 		s.member.setLossLimit(queuewire.LossLimit(&resp.UnknownTags))
 	}
 	s.member.deliver(c.room, all)

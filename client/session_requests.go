@@ -69,9 +69,16 @@ func (s *session) sendFetch(parts []*partition, answers []told, room int) {
 
 // tell sends a ShareAcknowledge request.
 func (s *session) tell(answers []told, renews bool) {
+	req := s.ackRequest(answers, s.epoch)
+	req.IsRenewAck = renews
+	s.telling = &call{answers: answers}
+	s.send(s.telling, req)
+}
+
+func (s *session) ackRequest(answers []told, epoch int32) *kmsg.ShareAcknowledgeRequest {
 	m := s.member
 	req := kmsg.NewPtrShareAcknowledgeRequest()
-	req.GroupID, req.MemberID, req.ShareSessionEpoch, req.IsRenewAck = &m.group, &m.id, s.epoch, renews
+	req.GroupID, req.MemberID, req.ShareSessionEpoch = &m.group, &m.id, epoch
 	topic := kmsg.ShareAcknowledgeRequestTopic{TopicID: m.topicID()}
 	for _, t := range answers {
 		p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: t.part.number}
@@ -83,8 +90,7 @@ func (s *session) tell(answers []told, renews bool) {
 	if len(topic.Partitions) > 0 {
 		req.Topics = append(req.Topics, topic)
 	}
-	s.telling = &call{answers: answers}
-	s.send(s.telling, req)
+	return req
 }
 
 // send sends a request, and returns when it has left. Requests have to arrive in the order of

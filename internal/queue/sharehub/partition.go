@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/clock"
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
@@ -133,6 +134,8 @@ type Taken struct {
 	LossLimit int
 	// KeepsResults says that the member should report the results of the deliveries.
 	KeepsResults bool
+	// AckMode is how the member may acknowledge the deliveries.
+	AckMode queuewire.AckMode
 
 	main          log.Range   // the batches that were read first: see Parts
 	before, after []log.Range // further batches

@@ -177,6 +177,7 @@ func (p *Partition) acquire(now time.Time, f *Fetch, limits share.Limits, k *log
 	p.measure(now, f.Member, 0)
 	t.KeepsResults = p.mu.config.KeepsResults
 	t.LossLimit = p.mu.share.LossLimit(&limits.Worker)
+	t.AckMode = p.ackMode(&t)
 	t.main = k.part(records, t.Deliveries)
 	t.at = p.delivered(f, t.Deliveries)
 	if t.main.Len() > 0 {

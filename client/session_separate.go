@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/queue/queuewire"
+)
+
+// A broker responds in the order of a connection's requests, so a fetch behind an ack waits for that ack's replicated
+// write. If the broker allows it, a session therefore sends its acks on a second connection. Other verdicts stay on the
+// first one, because their message can be redelivered, and the session must know their result before that happens.
+
+const (
+	// maxAckLag is how long an ack on the second connection may be unconfirmed before the session stops fetching. It
+	// bounds the finished work that a failure can repeat.
+	maxAckLag = 100 * time.Millisecond
+	// separateRetryAfter is how long all acks use the first connection after the second one has failed.
+	separateRetryAfter = 30 * time.Second
+)
+
+// separatesAcks reports whether fetches may overtake acks. That needs a member that prefetches, and so starts messages
+// before earlier acks are stored anyway. With slow handlers, a message that crashes the process must not repeat the
+// previous one.
+func (s *session) separatesAcks(now time.Time) bool {
+	m := s.member
+	return s.ackMode != queuewire.AcksInSession && !now.Before(s.separateAt) && !m.closing() && !m.shutsDown() && m.prefetches()
+}
+
+// planAcks sets the time at which the verdicts that exist now are sent, unless an earlier time is set.
+func (s *session) planAcks(now time.Time) {
+	at := now
+	switch {
+	case !s.separatesAcks(now):
+		at = now.Add(gatherFor)
+	case s.ackMode == queuewire.AcksGathered:
+		at = now.Add(queuewire.AckGatherTime)
+	}
+	if s.gatherAt.IsZero() || at.Before(s.gatherAt) {
+		s.gatherAt = at
+	}
+}
+
+// acksLag reports whether the session must stop fetching until the acks that are under way are confirmed.
+func (s *session) acksLag(now time.Time) bool {
+	return s.load.full() || s.telling.separate && now.Sub(s.telling.sent) > maxAckLag
+}
+
+// fetchOrAck is step for a session that separates its acks, and has none under way.
+func (s *session) fetchOrAck(now time.Time, parts []*partition) bool {
+	if s.takeUrgent() || due(s.gatherAt, now) || due(s.renewAt, now) {
+		answers, renews := s.gather(now, parts)
+		switch {
+		case slices.ContainsFunc(answers, needsSession):
+			s.tell(answers, renews)
+			return true
+		case len(answers) > 0:
+			s.sendSeparately(answers)
+			return true
+		}
+	}
+	room := s.room(parts)
+	if room > 0 {
+		s.sendFetch(parts, nil, room)
+	}
+	return room > 0
+}
+
+func needsSession(t told) bool {
+	return slices.ContainsFunc(t.answers, func(a answer) bool { return a.kind != accept })
+}
+
+// sendSeparately sends acks on the second connection.
+func (s *session) sendSeparately(answers []told) {
+	m := s.member
+	req := s.ackRequest(answers, queuewire.SeparateAckEpoch)
+	// Renewals wait for this request, so it must end while the locks still last, even if its connection is silent.
+	ctx, abandon := context.WithTimeout(m.ctx, renewAfter(s.lock))
+	c := &call{life: s.life.Load(), sent: time.Now(), answers: answers, separate: true, abandon: abandon}
+	s.telling = c
+	s.asked.CompareAndSwap(nil, c)
+	m.wg.Go(func() {
+		defer abandon()
+		c.resp, c.err = m.acks.Broker(int(s.node)).Request(ctx, req)
+		s.results <- c
+	})
+}

@@ -18,10 +18,10 @@ const backoffKnownFor = 10 * time.Second
 // QueueBackoff leaves the delay of failed messages to the queue's own settings, even if it has none.
 func QueueBackoff(int) time.Duration { return 0 }
 
-// growing is the backoff if neither the program nor the queue has one. A part is taken off at
-// random, so that messages that failed together do not come again together.
+// growing is the default backoff if neither the program nor the queue sets one. It has jitter, so that messages that
+// failed together are not retried together.
 func growing(delivery int) time.Duration {
-	d := wait.Backoff{First: time.Second, Max: 10 * time.Minute}.Pause(2 * (delivery - 1)) // four times as long each
+	d := wait.Backoff{First: time.Second, Max: 10 * time.Minute}.Pause(2 * (delivery - 1)) // quadruples with each attempt
 	return d - time.Duration(rand.Int64N(int64(d/5)))
 }
 
@@ -38,7 +38,7 @@ func (m *member) usualBackoff() func(delivery int) time.Duration {
 			defer cancel()
 			group := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: m.group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: m.queue}}}
 			queuewire.Look(&group.UnknownTags, 0, 0)
-			if g, err := m.client.describeGroup(ctx, m.groups, group); err == nil { // otherwise the last answer holds
+			if g, err := m.client.describeGroup(ctx, m.groups, group); err == nil { // on error, keep the previous value
 				queueHasOne = queuewire.HasBackoff(&g.UnknownTags)
 			}
 			asked = time.Now()

@@ -11,8 +11,8 @@ type Published struct {
 	// Name is the name of the job, such as "emails:0:17". For a duplicate, it is the name of the first job with the
 	// message's ID.
 	Name string
-	// Duplicate says that the queue makes no job of the message, because an earlier message within
-	// [QueueOptions.DedupWindow] had the same ID. It refers to the queue that has the name of the topic.
+	// Duplicate reports that the message will not be delivered, because an earlier message within
+	// [QueueOptions.DedupWindow] had the same ID. It refers to the queue that is named after the topic.
 	Duplicate bool
 	// DuplicateUnknown says that the message is stored and has an ID, but that the broker could not tell whether it is
 	// a duplicate. Apache Kafka and Fanfold 0.5 never can. Name is then that of the message's own record.

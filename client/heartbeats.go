@@ -61,7 +61,7 @@ func (m *member) heartbeats() {
 	}
 }
 
-// heartbeat sends one. It returns the error of the response too.
+// heartbeat sends one heartbeat. An error code in the response is returned as an error.
 func (m *member) heartbeat(req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
 	resp, err := req.RequestWith(m.ctx, m.groups)
 	if err != nil {
@@ -70,7 +70,7 @@ func (m *member) heartbeat(req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGro
 	return resp, errorOf(resp.ErrorCode, resp.ErrorMessage)
 }
 
-// groupOutage logs that a worker cannot reach its group, and the end of that. One goroutine uses it.
+// groupOutage logs when a worker loses and regains contact with its group. It is not safe for concurrent use.
 type groupOutage struct {
 	log    *slog.Logger
 	cause  atomic.Pointer[error] // of the last heartbeat

@@ -14,7 +14,8 @@ import (
 // lastWarningWithin is how long Close waits for a warning, so that a short program gets it too.
 const lastWarningWithin = time.Second
 
-// askAgainIgnored is how long an answer without a warning counts. The queue may not have existed yet.
+// askAgainIgnored is how long a check without a warning stays valid. It expires because the queue may not have existed
+// yet.
 const askAgainIgnored = time.Minute
 
 // ignoredFields warns of fields of messages that their queues ignore, once for each topic and field.
@@ -58,7 +59,7 @@ func (m *Message) optionalFields() (used queuewire.Fields) {
 	return used
 }
 
-// checkFields has the brokers asked about those fields that are new for the topic.
+// checkFields asks the brokers in the background about the fields that have not been checked for the topic.
 func (c *Client) checkFields(topic string, used queuewire.Fields) {
 	f := &c.ignored
 	f.mu.RLock()
@@ -104,7 +105,7 @@ func (f *ignoredFields) forget(topic string, fields queuewire.Fields) {
 	f.mu.asked[topic] &^= fields
 }
 
-// close ends the questions. It waits for their answers only if a broker has answered before.
+// close ends the checks in flight. It waits briefly for their responses, but only if a broker has responded before.
 func (f *ignoredFields) close(answered bool) {
 	f.mu.Lock()
 	f.mu.closed = true

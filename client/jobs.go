@@ -13,11 +13,11 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// Errors of the calls about single jobs.
+// Errors returned by operations on a single job.
 var (
-	// ErrNoJob says that no job has the name.
+	// ErrNoJob means that no job with that name exists.
 	ErrNoJob = errors.New("there is no such job")
-	// ErrJobState says that the job's state does not allow the change, for example because a worker has it.
+	// ErrJobState means that the job's state does not allow the change, for example because it is running.
 	ErrJobState = errors.New("the job is in another state")
 )
 
@@ -33,7 +33,7 @@ func (c *Client) PublishJob(ctx context.Context, m Message) (name string, _ erro
 	return published.Name, published.Err
 }
 
-// JobState is what one group does with a job.
+// JobState is the state of a job in one group.
 type JobState struct {
 	Group string
 	// State is ready, locked, delayed, blocked, dead or finished. A finished job
@@ -41,33 +41,34 @@ type JobState struct {
 	State       string
 	Deliveries  int
 	Until       time.Time // when its lock or its delay ends; zero: it has none
-	Worker      string    // who has it
+	Worker      string    // the worker that holds its lock
 	WaitsFor    string    // why it is not delivered
 	LastFailure string    // the reason of its last failed delivery, or why it is dead
 	// History is set by [Jobs.Get]. It is nil if the job has had no attempt or is finished, and with Fanfold 0.5.
 	History *History
 }
 
-// Job is a message of a queue, with what has become of it.
+// Job is a message of a queue, together with its state.
 type Job struct {
 	Name string
 	JobState
-	// Message is what the job says. It is nil after a change, and if the record is deleted. It cannot be acknowledged.
+	// Message is the job's content. It is nil in the result of a change, and if the record was deleted. It cannot be
+	// acknowledged.
 	Message *Message
-	Others  []JobState // in the other queues of its topic; only [Jobs.Get] tells them
-	Notes   []string   // what could not be found out
+	Others  []JobState // its states in the topic's other queues; set only by [Jobs.Get]
+	Notes   []string   // explanations of any missing information
 	// Result is set by [Jobs.Get] if the job has succeeded, and its queue still has the result.
 	Result *Result
 }
 
-// Jobs shows, changes and redrives the jobs of one group. To show and to find jobs, a user needs the rights of
-// `fanfold queue peek`. A change needs those of an operator. Apache Kafka has none of these calls.
+// Jobs inspects, changes and redrives the jobs of one group. Reading and searching jobs requires the same permissions
+// as `fanfold queue peek`. Changing them requires an operator's permissions. Apache Kafka supports none of these calls.
 type Jobs struct {
 	client *Client
 	group  string
 }
 
-// Jobs returns the calls about the jobs of a group. An empty group means the name of each job's topic.
+// Jobs returns the job API for a group. An empty group means the group that is named after each job's topic.
 func (c *Client) Jobs(group string) Jobs { return Jobs{c, group} }
 
 // Get returns a job in any state. The error is [ErrNoJob] if there is none of that name.
@@ -81,8 +82,9 @@ func (j Jobs) Cancel(ctx context.Context, name string) (*Job, error) {
 	return j.call(ctx, name, queuewire.JobCall{Action: queuewire.CancelJob})
 }
 
-// CancelRunning is Cancel, also for a job that a worker has. The worker learns it when it next extends the lock: the
-// context of a [Handler] ends with [ErrCancelled]. The error is [ErrJobState] while the job is acknowledged in an open transaction.
+// CancelRunning is like Cancel, but also cancels a running job. The worker finds out when it next extends the lock: the
+// context of its [Handler] ends with [ErrCancelled]. The error is [ErrJobState] while the job is acknowledged in an
+// open transaction.
 func (j Jobs) CancelRunning(ctx context.Context, name string) (*Job, error) {
 	return j.call(ctx, name, queuewire.JobCall{Action: queuewire.CancelRunningJob})
 }
@@ -100,18 +102,19 @@ func (j Jobs) Reschedule(ctx context.Context, name string, at time.Time) (*Job, 
 	return j.call(ctx, name, queuewire.JobCall{Action: queuewire.RescheduleJob, AtMillis: new(at.UnixMilli())})
 }
 
-// RetryOptions correct a dead job. With the zero value it stays as it is. Its key always does.
+// RetryOptions edit a dead job before it is retried. The zero value retries it unchanged. The key cannot be changed.
 type RetryOptions struct {
-	Value   []byte   // nil: it stays
-	Headers []Header // they replace those with their names; one with a nil value is removed
-	// Republish allows a copy although other groups of the topic get it too, or although the topic is compacted.
+	Value   []byte   // nil keeps the current value
+	Headers []Header // replace headers of the same name; a nil value removes the header
+	// Republish allows publishing a copy even if the topic's other groups would receive it too, or the topic is compacted.
 	Republish bool
-	// From is the queue with the job's dead letter. It is needed only if AMQP has routed that to several.
+	// From is the queue that holds the job's dead letter. It is needed only if AMQP routed the dead letter to several
+	// queues.
 	From string
 }
 
-// Retry has a dead job delivered again, as if it were new. If the job is corrected, or its record is deleted, a copy
-// takes its place. That has a new name, and needs the right to write the topic.
+// Retry redelivers a dead job as if it were new. If the job is edited or its record was deleted, a copy is published
+// instead. The copy has a new name, and publishing it requires write permission on the topic.
 func (j Jobs) Retry(ctx context.Context, name string, o RetryOptions) (*Job, error) {
 	call := queuewire.JobCall{Action: queuewire.RetryJob, Republish: o.Republish, From: o.From}
 	if o.Value != nil || len(o.Headers) > 0 {
@@ -192,7 +195,7 @@ func (j Jobs) call(ctx context.Context, name string, call queuewire.JobCall) (*J
 	return nil, fmt.Errorf("%s job %s: %w", cmp.Or(call.Action, "show"), name, err)
 }
 
-// taggedError is an error that errors.Is also takes for its tag.
+// taggedError wraps an error so that errors.Is also matches tag.
 type taggedError struct {
 	error
 	tag error
@@ -207,7 +210,7 @@ func (j Jobs) ask(ctx context.Context, call queuewire.Call) (*queuewire.Answer, 
 	return j.client.call(ctx, call, queuewire.NoJobCalls)
 }
 
-// call asks any broker. unknown is the error if the brokers take no such calls.
+// call sends a request to any broker. unknown is the error text for brokers that do not support the call.
 func (c *Client) call(ctx context.Context, call queuewire.Call, unknown string) (*queuewire.Answer, error) {
 	return c.callOver(ctx, c.producer, call, unknown)
 }

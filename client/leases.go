@@ -8,8 +8,8 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// A message stays a member's when a connection or a leader goes: the next leader knows the lease. So
-// the member keeps trying, and this file has the cases in which it stops without a broker's word.
+// A member can keep its messages after losing a connection or a leader, because the next leader knows the lease. So the
+// member keeps retrying. This file handles the cases in which it gives up a message without a broker's response.
 
 const (
 	// watchEvery is how often a member looks at the messages that it has.
@@ -23,9 +23,9 @@ const (
 )
 
 var (
-	errLockRanOut = errors.New("their locks have run out, and no broker has extended them")
-	errCameAgain  = errors.New("it was delivered again")
-	errTopicGone  = errors.New("their topic was deleted")
+	errLockExpired = errors.New("their locks have run out, and no broker has extended them")
+	errRedelivered = errors.New("it was delivered again")
+	errTopicGone   = errors.New("their topic was deleted")
 )
 
 // watch runs until the member ends. Sessions cannot do this: they may be waiting for a broker.
@@ -35,20 +35,20 @@ func (m *member) watch() {
 		var waiting []*incoming
 		for _, p := range m.partitions() {
 			for _, in := range p.watchRunning(now) {
-				in.giveBackUnbegun()
+				in.releaseUnstarted()
 			}
 			p.loseExpired(now)
 			waiting = p.heldSince(now.Add(-heldTooLong), waiting)
 		}
 		m.shed(waiting)
 		m.pauseWhileStuck()
-		m.passSilentBrokers(now)
+		m.bypassSilentBrokers(now)
 	}
 }
 
-// passSilentBrokers looks for new leaders while a broker does not answer. One that has lost its power
-// or its network closes no connection, and locks would run out before its requests time out.
-func (m *member) passSilentBrokers(now time.Time) {
+// bypassSilentBrokers looks for new leaders while a broker is unresponsive. A broker that has lost power or its network
+// does not close its connections, and locks would expire before the requests time out.
+func (m *member) bypassSilentBrokers(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	placed := true
@@ -61,7 +61,7 @@ func (m *member) passSilentBrokers(now time.Time) {
 		case len(s.partitions()) > 0:
 			m.look()
 		case placed && (len(c.answers) > 0 || !c.last):
-			c.abandon() // the new leaders get what it had to say
+			c.abandon() // its acknowledgements are resent to the new leaders
 		}
 	}
 }
@@ -82,17 +82,17 @@ func (p *partition) loseExpired(now time.Time) {
 	defer p.mu.Unlock()
 	for _, d := range slices.Clone(p.mu.open) {
 		if now.After(d.until) && now.Sub(d.renewed) > leastLease {
-			d.loseOpen(errLockRanOut, func(m *incoming) bool { return now.After(d.kept(m)) })
+			d.loseOpen(errLockExpired, func(m *incoming) bool { return now.After(d.kept(m)) })
 		}
 	}
 }
 
-// superseded gives up a message because it has come again. What its handler says later would count
-// for the new delivery.
+// superseded marks a message as lost because it was redelivered. Otherwise its handler's verdict would apply to the new
+// delivery.
 func (d *delivery) superseded(m *incoming) {
 	d.part.mu.Lock()
 	defer d.part.mu.Unlock()
-	d.loseOpen(errCameAgain, func(other *incoming) bool { return other == m })
+	d.loseOpen(errRedelivered, func(other *incoming) bool { return other == m })
 }
 
 // loseOpen gives up some of the messages that have no verdict. The caller holds the partition's mutex.
@@ -111,8 +111,8 @@ func (d *delivery) loseOpen(cause error, which func(*incoming) bool) {
 	}
 }
 
-// dropAll gives up all messages because their topic is gone. A new topic of that name has other
-// messages at their offsets, so nothing more may be said about them.
+// dropAll marks all messages as lost because their topic was deleted. They must not be acknowledged, because a
+// recreated topic has different messages at the same offsets.
 func (p *partition) dropAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -128,12 +128,12 @@ func (p *partition) dropAll() {
 	p.mu.open, p.mu.handled = nil, nil
 }
 
-// heldSince appends the messages that came before a time, and that no handler has begun with.
+// heldSince appends the unstarted messages that arrived before the given time.
 func (p *partition) heldSince(before time.Time, all []*incoming) []*incoming {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, d := range p.mu.open {
-		for i := int(d.begun.Load()); d.came.Before(before) && i < len(d.states); i++ {
+		for i := int(d.begun.Load()); d.arrived.Before(before) && i < len(d.states); i++ {
 			if d.states[i].state.Load() == held {
 				all = append(all, &d.states[i])
 			}
@@ -154,7 +154,7 @@ func (m *member) shed(waiting []*incoming) {
 	}
 	f.Unlock()
 	for _, in := range waiting[len(waiting)-max(n, 0):] {
-		in.giveBackUnbegun()
+		in.releaseUnstarted()
 	}
 }
 
@@ -169,9 +169,9 @@ func (m *member) pauseWhileStuck() {
 	}
 }
 
-// giveBackUnbegun releases a message unless a handler has begun with it.
-func (m *incoming) giveBackUnbegun() {
-	if m.state.CompareAndSwap(held, working) { // nobody else begins with it
+// releaseUnstarted releases a message unless a handler has started it.
+func (m *incoming) releaseUnstarted() {
+	if m.state.CompareAndSwap(held, working) { // so that no handler can start it
 		m.decide(verdict{kind: release, delay: notStarted})
 	}
 }

@@ -41,12 +41,12 @@ func describeTopic(ctx context.Context, kafka *kgo.Client, name string) (*kmsg.M
 	return &resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// outage tells the errors that waiting can cure from the others. One goroutine at a time uses it.
+// outage distinguishes temporary errors from permanent ones. It is not safe for concurrent use.
 type outage struct {
 	topic, group    string
 	rotation        *rotation // of the client
 	answered        bool      // a broker has answered at some time
-	missing, hungUp time.Time // since when; zero: it is not so
+	missing, hungUp time.Time // when each condition began; zero: it does not apply
 }
 
 // errNoHandshake says that a broker has closed the connection in answer to TLS.
@@ -85,7 +85,7 @@ func (d *dialErrors) cutOff() bool {
 	return errors.Is(d.last, io.EOF) || op != nil && op.Op == "read" && !op.Timeout()
 }
 
-// hopeless takes each result of describeTopic. It returns an error if waiting is of no use.
+// hopeless records the result of a request such as describeTopic. It returns an error if retrying cannot help.
 func (o *outage) hopeless(err error, now time.Time) error {
 	lasts := func(since *time.Time, is bool, d time.Duration) bool {
 		if !is {
@@ -128,7 +128,8 @@ func (c *Client) watchFirstContact() {
 	c.contact.over.Go(c.logOldBroker)
 }
 
-// awaitContact fails the waiting messages whenever waiting is of no use. None of them was sent.
+// awaitContact probes the brokers until one responds. On a permanent error it fails the buffered messages, none of
+// which has been sent.
 func (c *Client) awaitContact() {
 	ctx := c.producer.Context() // it ends with Close
 	o := outage{rotation: &c.rotation}

@@ -20,7 +20,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// Execer is a transaction in PostgreSQL: a [*sql.Tx], or what [Pgx] returns.
+// Execer is a PostgreSQL transaction: a [*sql.Tx], or the result of [Pgx].
 type Execer interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
@@ -28,7 +28,7 @@ type Execer interface {
 // Pgx lets [PublishTx] use a pgx.Tx.
 func Pgx[Tag any](tx interface {
 	Exec(ctx context.Context, query string, args ...any) (Tag, error)
-	Commit(ctx context.Context) error // a pool has none
+	Commit(ctx context.Context) error // excludes connection pools, which have no Commit
 }) Execer {
 	if tx == nil {
 		return nil
@@ -45,8 +45,8 @@ func (f execFunc) ExecContext(ctx context.Context, query string, args ...any) (s
 	return nil, f(ctx, query, args...)
 }
 
-// PublishTx writes a message into the outbox, in the caller's transaction. If that commits,
-// `fanfold outbox relay` publishes the message at least once; otherwise never. It talks to no broker.
+// PublishTx writes a message into the outbox, in the caller's transaction. If the transaction commits, `fanfold outbox
+// relay` publishes the message at least once. Otherwise it is never published. PublishTx does not contact a broker.
 //
 // A message without an ID gets a random one. Its Delay counts from this call, and its TTL from when it is published.
 // After an error, roll the transaction back.
@@ -54,7 +54,7 @@ func PublishTx(ctx context.Context, tx Execer, m Message) error {
 	return Outbox{}.PublishTx(ctx, tx, m)
 }
 
-// Outbox is an outbox with another name than the default.
+// Outbox selects an outbox table other than the default.
 type Outbox struct {
 	// Table is NAME or SCHEMA.NAME, as given to `fanfold outbox init`. Empty means fanfold_outbox.
 	Table string

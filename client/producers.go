@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// room limits the messages that are on their way, to what franz-go buffers. franz-go would wait for
-// room itself, but only with a context that also fails other callers' records when it ends.
+// room limits the messages in flight to the size of franz-go's buffer. franz-go can wait for capacity itself, but only
+// with a context whose cancellation also fails other callers' records.
 type room struct {
 	mostRecords, mostBytes int64 // mostBytes is 0 for no limit
 	records, bytes         atomic.Int64

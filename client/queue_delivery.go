@@ -11,10 +11,10 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// Start says where a new queue begins if its topic has messages.
+// Start selects where a new queue starts if its topic already has messages.
 type Start int
 
-// The starts. The zero value is like StartOldest, but does not make a deleted queue again.
+// The start positions. The zero value is like StartOldest, but does not recreate a deleted queue.
 const (
 	StartOldest Start = iota + 1 // with all messages of the topic
 	StartNow                     // with the messages that are published from now on

@@ -17,36 +17,36 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// QueueOptions describe a queue to create. The zero value is the queue of `fanfold queue create`.
+// QueueOptions describe a queue to create. The zero value has the defaults of `fanfold queue create`.
 type QueueOptions struct {
 	// Group is the share group. Empty means the name of the queue.
 	Group string
-	// Partitions and Replicas are for a topic that is new. Zero leaves them to the brokers. If
-	// these have no replication factor set, three or more nodes keep three replicas.
+	// Partitions and Replicas apply only to a new topic. Zero means the brokers' default. If the brokers have no default
+	// replication factor, a cluster of three or more nodes keeps three replicas.
 	Partitions, Replicas int
 	// Configs are for settings that have no field here, such as "fanfold.retry.backoff.policy": "fixed".
 	Configs map[string]string
-	// Rate is how many messages are delivered at most, in any period of that length and over all
-	// workers, as "100/1m". KeyRate is the same for each key. "0" removes the limit.
+	// Rate limits deliveries across all workers. For example, "100/1m" allows 100 in any one-minute period. KeyRate is the
+	// same limit per key. "0" removes the limit.
 	Rate, KeyRate string
-	// Concurrency is how many messages all workers together have at a time at most. KeyConcurrency is
-	// the same for each key. A negative number removes the limit.
+	// Concurrency limits how many messages all workers together hold at a time. KeyConcurrency is the same limit per key.
+	// A negative number removes the limit.
 	Concurrency, KeyConcurrency int
-	// DedupWindow has only one of the messages with the same ID delivered, if they are published within
-	// that time. A negative time turns that off.
+	// DedupWindow turns on deduplication: if several messages with the same ID are published within this time, only one is
+	// delivered. A negative value turns it off.
 	DedupWindow time.Duration
 	// ReplaceWaiting lets a new message replace the one with its key that has not started yet, until the key has waited
 	// this long. It turns on order by key. A negative value turns it off.
 	ReplaceWaiting time.Duration
 	// KeepResults stores the result of each successful job for this long: see [Jobs.Wait]. A negative value turns it off.
 	KeepResults time.Duration
-	// MaxRunningTime is how long a handler may work on a message. Then the delivery has failed, and the handler's
-	// context ends with [ErrRanTooLong]. Unlike [Options.Timeout], it holds for all workers, and also if a handler
-	// ignores its context. A negative time removes the limit.
+	// MaxRunningTime is how long a handler may work on a message. After that the attempt fails, and the handler's context
+	// ends with [ErrRanTooLong]. Unlike [Options.Timeout], the broker enforces it for all workers, even if a handler
+	// ignores its context. A negative value removes the limit.
 	MaxRunningTime time.Duration
-	// NoDeadLetters drops the messages that are given up.
+	// NoDeadLetters discards messages that would otherwise become dead letters.
 	NoDeadLetters bool
-	// DeadLetterQueue is another queue, which exists. The messages that are given up are delivered there.
+	// DeadLetterQueue names an existing queue that receives this queue's dead letters as jobs.
 	DeadLetterQueue string
 
 	// TTL is how long a message may wait for a worker. Then it becomes a dead letter, or with DropExpired
@@ -54,8 +54,9 @@ type QueueOptions struct {
 	// limit. Zero and false leave an existing queue as it is; turn TTLHeaders off in Configs.
 	TTL                     time.Duration
 	TTLHeaders, DropExpired bool
-	// MaxMessages and MaxBytes limit the messages that wait, and the size of their values. At a limit,
-	// publishing fails with [ErrQueueFull], or with DropOldest the oldest message is given up. -1 removes a limit.
+	// MaxMessages and MaxBytes limit the number of waiting messages and the total size of their values. At a limit,
+	// publishing fails with [ErrQueueFull], or with DropOldest the oldest message is removed from the queue. -1 removes a
+	// limit.
 	MaxMessages, MaxBytes int64
 	DropOldest            bool
 
@@ -63,11 +64,12 @@ type QueueOptions struct {
 	// False leaves a queue as it is; turn them off in Configs.
 	Priorities, Fair bool
 
-	// Visibility is after how long a message comes again if its worker is gone, from 1 s to 12 h. A new
-	// queue has the brokers' default, which is 30 s. Handlers may take longer: the library extends it.
+	// Visibility is the visibility timeout: the time after which a message is redelivered if its worker is gone, from 1 s
+	// to 12 h. A new queue has the brokers' default, which is 30 s. Handlers may take longer, because the library extends
+	// the timeout.
 	Visibility time.Duration
-	// MaxDeliveries is how often a message that fails is delivered before it is given up. A new queue has the
-	// brokers' default, which is 5. -1 removes the limit.
+	// MaxDeliveries is how many attempts a message gets before it fails permanently. A new queue has the brokers' default,
+	// which is 5. -1 removes the limit.
 	MaxDeliveries int
 	// Backoff is how long a message waits after its first failure. It doubles with each further one, up to
 	// MaxBackoff. A new queue has 1 s and 1 h. A negative Backoff removes the queue's backoff, so that
@@ -79,16 +81,17 @@ type QueueOptions struct {
 	// Start is where a new queue begins. It does not move a queue that exists.
 	Start Start
 
-	// PushURL has the brokers post each message there, so that you run no worker. They must allow its host
-	// (push.allowed.hosts). [NoPush] ends that, and empty leaves a queue as it is.
+	// PushURL makes the brokers POST each message to this URL, so that you need no worker. Its host must be allowed by
+	// push.allowed.hosts. [NoPush] turns push delivery off, and an empty value leaves the queue unchanged.
 	PushURL string
-	// PushSecret signs the requests: "whsec_" and 24 to 64 bytes in Base64. If it is empty, the queue keeps its secret.
-	// A new push then gets one that you do not learn, so its handler cannot verify the requests.
+	// PushSecret signs the requests: "whsec_" followed by 24 to 64 bytes in Base64. If it is empty, the queue keeps its
+	// secret. A new push queue then gets a generated secret that is not returned, so its handler cannot verify the
+	// requests.
 	PushSecret string
-	// PushTimeout is how long the handler may take, up to 1 h. A new push has 5 min.
+	// PushTimeout is how long the HTTP handler may take, up to 1 h. The default is 5 min.
 	PushTimeout time.Duration
-	// PushGrace is how long a message may get 502 and above, or time out, without using attempts while that
-	// looks like an outage. A new queue has 1 h. A negative time means none.
+	// PushGrace is how long timeouts and HTTP statuses of 502 and above do not count as attempts of a message, provided
+	// that they look like an outage. The default is 1 h. A negative value turns it off.
 	PushGrace time.Duration
 
 	// RetryFor chooses MaxDeliveries so that a failing message is retried for at least this long, given the queue's
@@ -137,13 +140,12 @@ func (o *QueueOptions) spec(queue string) (spec queuewire.Spec, fields []typedFi
 	return spec, fields, nil
 }
 
-// CreateQueue makes a queue as `fanfold queue create` does: a topic, a share group that begins with
-// its oldest message, and a topic for dead letters. It keeps what exists, and changes only what the
-// options name, so a program can call it at each start. It logs where the queue differs from the
-// options, and which defaults the brokers do not know.
+// CreateQueue creates a queue as `fanfold queue create` does: a topic, a share group that starts at the oldest message,
+// and a dead-letter topic. On an existing queue it changes only the options that are set, so a program can call it at
+// each start. It logs where the queue differs from the options, and which defaults the brokers do not support.
 //
-// If the queue was deleted and its topic kept, it returns an error, because all finished messages
-// would run again. Say where it begins then, with [QueueOptions].Start.
+// If the queue was deleted and its topic kept, CreateQueue returns an error, because all finished messages would run
+// again. Set [QueueOptions].Start to recreate such a queue.
 func (c *Client) CreateQueue(ctx context.Context, queue string, options QueueOptions) error {
 	spec, fields, err := options.spec(queue)
 	if err != nil {
@@ -189,8 +191,8 @@ type Depth struct {
 	Retrying int64
 }
 
-// Depth returns how many messages of a queue are not finished. An empty group means the name of the
-// queue. The rights of a worker are enough. Apache Kafka does not tell.
+// Depth counts the unfinished messages of a queue. An empty group means the name of the queue. A worker's permissions
+// are sufficient. Apache Kafka does not report these counts.
 func (c *Client) Depth(ctx context.Context, queue, group string) (Depth, error) {
 	d, err := c.depth(ctx, queue, cmp.Or(group, queue))
 	if err != nil {

@@ -8,10 +8,10 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// NoPush, as [QueueOptions].PushURL, has the brokers post no more messages of the queue.
+// NoPush, as [QueueOptions].PushURL, turns off push delivery for the queue.
 const NoPush = queuewire.NoPush
 
-// push returns what the options say about posting. The brokers check the rest.
+// push validates and returns the push settings. The brokers do the remaining validation.
 func (o *QueueOptions) push() (queuewire.Push, error) {
 	p := queuewire.Push{URL: o.PushURL, Secret: o.PushSecret, TimeoutMillis: o.PushTimeout.Milliseconds()}
 	switch {

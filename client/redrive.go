@@ -15,30 +15,32 @@ import (
 
 // RedriveOptions select dead jobs. All conditions must hold. The zero value selects all.
 type RedriveOptions struct {
-	Reason string // a text in the reason why the job is dead, in upper or lower case
+	Reason string // a case-insensitive substring of the reason why the job is dead
 	Key    []byte // nil: any
 	Most   int    // stop after so many jobs; 0: no limit
 	// From is the queue with the dead letters: a former or restored dead-letter topic, or one of several to which AMQP routes them.
 	From string
-	// Republish allows copies although other groups of the topic get them too, or although the topic is compacted.
+	// Republish allows publishing copies even if the topic's other groups would receive them too, or the topic is
+	// compacted.
 	Republish bool
 }
 
 // Redriven counts what a redrive has done.
 type Redriven struct {
-	Jobs int // are delivered again
-	// Gone is how many stay dead, because their records are deleted and no copy may be published. See RedriveOptions.Republish.
+	Jobs int // jobs that will be redelivered
+	// Gone counts the jobs that stay dead because their records were deleted and no copy may be published. See
+	// [RedriveOptions.Republish].
 	Gone     int
-	Locked   int  // stay dead, because a worker has their dead letters
+	Locked   int  // jobs that stay dead because a worker holds their dead letters
 	Complete bool // false: there may be more
 }
 
-// Redrive has the dead jobs of a queue delivered again, the oldest first, to this group and no other. It takes those that are
-// dead when it begins, so a job that fails again stays dead. It needs the rights of `fanfold queue redrive`.
+// Redrive redelivers the dead jobs of a queue to this group only, oldest first. It covers the jobs that are dead when
+// it starts, so a job that fails again stays dead. It requires the same permissions as `fanfold queue redrive`.
 //
-// After an error, the counts may lack up to 100 jobs. Call it again within 10 minutes: until then those jobs are held back,
-// so that none runs twice. With Apache Kafka the error is [errors.ErrUnsupported], and nothing is changed.
-// It is [ErrQueueFull] if jobs stay dead because a queue has no room for them.
+// After an error, the counts may omit up to 100 jobs. Call Redrive again within 10 minutes: until then those jobs are
+// held back, so that none runs twice. With Apache Kafka the error is [errors.ErrUnsupported], and nothing is changed.
+// The error is [ErrQueueFull] if jobs stay dead because a queue is full.
 func (j Jobs) Redrive(ctx context.Context, queue string, o RedriveOptions) (counts Redriven, _ error) {
 	if o.Most < 0 {
 		return counts, fmt.Errorf("redrive queue %s: Most is %d; leave it 0 for all dead jobs", queue, o.Most)

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// withRight adds the missing right to a broker's refusal. Many answers have only a code, and
-// franz-go drops the text of others. operation is what was done with the topic.
+// withRight adds the missing permission to an authorization error. Many responses have only an error code, and franz-go
+// drops the text of others. operation is the operation that was attempted on the topic.
 func withRight(err error, operation, topic, group string) error {
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):

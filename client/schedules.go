@@ -11,10 +11,10 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// ErrNoSchedule says that no schedule has the name.
+// ErrNoSchedule means that no schedule with that name exists.
 var ErrNoSchedule = errors.New("there is no such schedule")
 
-// Missed says which ticks get a job after a schedule could not publish for more than a minute.
+// Missed selects which ticks still get a job after a schedule was unable to publish for more than a minute.
 type Missed string
 
 // The rules for missed ticks.
@@ -24,7 +24,7 @@ const (
 	MissedAll    Missed = queuewire.MissedAll
 )
 
-// Schedule has the brokers publish one job for each tick. Set either Cron or Every.
+// Schedule describes a recurring job, which the brokers publish at each tick. Set either Cron or Every.
 type Schedule struct {
 	Name  string // unique in the cluster
 	Topic string // it must exist
@@ -37,7 +37,8 @@ type Schedule struct {
 	MaxMissed   int    // for MissedAll, up to 1,000; 0: 100
 	SkipOverlap bool   // a tick gets no job while a job of the schedule is unfinished
 
-	// These are the same in each job, and have at most 32 KiB together. A job's [Message.ID] names schedule and tick.
+	// Key, Value and Headers are the same in each job, and are limited to 32 KiB in total. A job's [Message.ID] identifies
+	// the schedule and the tick.
 	Key, Value []byte
 	Headers    []Header
 }
@@ -48,9 +49,9 @@ type ScheduleInfo struct {
 	Schedule
 	State   string      // active, waiting, paused, held, failing or unknown
 	Problem string      // why it is waiting, held, failing or unknown
-	Warning string      // of a header that a queue ignores, or of a weekday that other schedulers count otherwise
-	Owner   string      // with whose rights and quota it publishes, such as User:shop; empty: an earlier release has set it
-	Next    []time.Time // five ticks, or in a list one
+	Warning string      // about a header that a queue ignores, or a weekday that other schedulers interpret differently
+	Owner   string      // whose permissions and quota apply, such as User:shop; empty if an earlier release set the schedule
+	Next    []time.Time // the next five ticks; [Schedules.List] returns only one
 
 	LastJob    string // a name for [Jobs]; empty: there is none
 	LastTick   time.Time
@@ -59,11 +60,11 @@ type ScheduleInfo struct {
 	MissedTicks, OverlappingTicks int64 // that got no job
 }
 
-// Schedules manages schedules. A change needs the right to publish to the schedule's topic. If a name
-// is not known, the error is [ErrNoSchedule].
+// Schedules manages schedules. Changing one requires permission to publish to its topic. The error for an unknown name
+// is [ErrNoSchedule].
 type Schedules struct{ client *Client }
 
-// Schedules returns the calls about schedules. They need Fanfold's brokers.
+// Schedules returns the schedule API, which requires Fanfold brokers.
 func (c *Client) Schedules() Schedules { return Schedules{c} }
 
 // Create creates a schedule, or changes the one with its name. Topic and key cannot change. Declaring the
@@ -97,7 +98,7 @@ func (s Schedules) Pause(ctx context.Context, name string) (*ScheduleInfo, error
 	return s.one(ctx, queuewire.ScheduleCall{Action: queuewire.PauseSchedule, Name: name})
 }
 
-// Resume lets a schedule go on. The ticks of its pause get no jobs.
+// Resume restarts a paused schedule. Ticks that passed during the pause are skipped.
 func (s Schedules) Resume(ctx context.Context, name string) (*ScheduleInfo, error) {
 	return s.one(ctx, queuewire.ScheduleCall{Action: queuewire.ResumeSchedule, Name: name})
 }
@@ -107,7 +108,7 @@ func (s Schedules) RunNow(ctx context.Context, name string) (*ScheduleInfo, erro
 	return s.one(ctx, queuewire.ScheduleCall{Action: queuewire.RunSchedule, Name: name})
 }
 
-// Reset makes a schedule count from now, if it waits because the brokers' clocks were set back.
+// Reset restarts a schedule from the current time if it is waiting because the brokers' clocks were set back.
 func (s Schedules) Reset(ctx context.Context, name string) (*ScheduleInfo, error) {
 	return s.one(ctx, queuewire.ScheduleCall{Action: queuewire.ResetSchedule, Name: name})
 }

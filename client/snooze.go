@@ -13,16 +13,16 @@ type snoozing struct{ delay time.Duration }
 
 func (s snoozing) Error() string { return "snoozed for " + s.delay.String() }
 
-// Snooze returns an error with which a handler says "not now": the message comes again after d, up to 365 days. Unlike
-// with [RetryAfter], this is no failure, and the delivery does not count. See [Message.Snooze].
+// Snooze returns an error with which a handler postpones its message by d, up to 365 days. Unlike [RetryAfter], this is
+// not a failure and does not count as an attempt. See [Message.Snooze].
 func Snooze(d time.Duration) error { return snoozing{d} }
 
-// Snooze gives the message back for d, up to 365 days. This is no failure, and the delivery does not count, so a
-// message can be snoozed any number of times. With order by key, later messages with its key wait for it.
-// In [Client.SubscribeInOrder], its whole partition waits, unless the partition goes to another member.
+// Snooze postpones the message by d, up to 365 days. This does not count as an attempt, so a message can be snoozed any
+// number of times. With order by key, later messages with its key wait for it. In [Client.SubscribeInOrder], its whole
+// partition waits, unless the partition is reassigned.
 //
-// Apache Kafka cannot snooze. There it is a [Message.Nack] that counts. The client logs
-// that, and [Message.Wait] returns [errors.ErrUnsupported].
+// Apache Kafka cannot snooze, so the client sends a [Message.Nack] instead, which counts as an attempt. It logs a
+// warning, and [Message.Wait] returns [errors.ErrUnsupported].
 func (m *Message) Snooze(d time.Duration) { m.decide(snoozeFor(d)) }
 
 func snoozeFor(d time.Duration) verdict {
@@ -45,7 +45,7 @@ func (p *partition) releaseInstead(a answer, err error) bool {
 	for i := a.lo; i < a.hi; i++ {
 		a.from.states[i].unsnoozed = true
 	}
-	p.mu.apart = append(p.mu.apart, []answer{a})
+	p.mu.resend = append(p.mu.resend, []answer{a})
 	return true
 }
 

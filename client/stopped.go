@@ -16,17 +16,18 @@ import (
 // message's key for this worker until the worker answers or the lock ends. So a stopped message is not lost: its
 // verdict is still sent.
 
-// These are in the [context.Cause] of a handler whose message is stopped, and in the errors of [Message.Extend] and
-// [Message.Wait], together with [ErrLost]. Return from the handler soon: until then, or until its lock ends, the message keeps its
-// key and its place in the queue's concurrency.
+// These errors appear, together with [ErrLost], in the [context.Cause] of a handler whose message is stopped, and in
+// the errors of [Message.Extend] and [Message.Wait]. Return from the handler promptly: until then, or until its lock
+// expires, the message blocks its key and counts towards the queue's concurrency limit.
 var (
-	// ErrRanTooLong says that the delivery has failed, because it has taken longer than [QueueOptions.MaxRunningTime].
+	// ErrRanTooLong means that the attempt failed because it exceeded [QueueOptions.MaxRunningTime].
 	ErrRanTooLong = errors.New(queuewire.RanTooLong)
-	// ErrCancelled says that somebody has called [Jobs.CancelRunning]. The message is finished, and does not come again.
+	// ErrCancelled means that the job was cancelled, as by [Jobs.CancelRunning]. It is finished and will not be
+	// redelivered.
 	ErrCancelled = errors.New(queuewire.WasCancelled)
 )
 
-// stops has the causes by incoming.stop.
+// stops maps incoming.stop to its error.
 var stops = [...]error{nil, ErrRanTooLong, ErrCancelled}
 
 // stopOf returns the index in stops for a broker's refusal.
@@ -45,7 +46,7 @@ func stopOf(err error) uint32 {
 // stopped returns why a broker has stopped the message, or nil.
 func (m *incoming) stopped() error { return stops[m.stop.Load()] }
 
-// lostError is the error for what is said about a message too late.
+// lostError returns the error for an acknowledgement or extension that came too late.
 func (m *incoming) lostError() error {
 	if cause := m.stopped(); cause != nil {
 		return fmt.Errorf("%w: %w", ErrLost, cause)
@@ -53,7 +54,8 @@ func (m *incoming) lostError() error {
 	return ErrLost
 }
 
-// stop takes the refusal of a renewal of one message. The caller holds mu.
+// stop marks a message as stopped after the broker has refused its renewal, and cancels its handler. The caller holds
+// mu.
 func (p *partition) stop(a *answer, stop uint32) {
 	d, m := a.from, &a.from.states[a.lo]
 	if m.stop.CompareAndSwap(0, stop) {
@@ -76,10 +78,10 @@ const askAgainAfter = time.Second
 // its handler has extended it.
 const askCancelledEvery = 10 * time.Second
 
-// watchRunning notes which messages have been started, and has the broker told of those whose time is over. Handlers
-// do not read the clock for that, because most of them return before the next call. It returns the stopped
-// messages with which nobody has begun.
-func (p *partition) watchRunning(now time.Time) (unbegun []*incoming) {
+// watchRunning records when messages start, and reports those that exceed the maximum running time to the broker.
+// Handlers do not record the time themselves, because most return before the next call. It returns the messages that
+// were stopped before they started.
+func (p *partition) watchRunning(now time.Time) (unstarted []*incoming) {
 	p.mu.Lock()
 	s, asks := p.mu.session, len(p.mu.extends)
 	limit := time.Duration(0)
@@ -93,13 +95,13 @@ func (p *partition) watchRunning(now time.Time) (unbegun []*incoming) {
 			state := m.state.Load()
 			switch {
 			case state == held && m.stopped() != nil:
-				unbegun = append(unbegun, m)
+				unstarted = append(unstarted, m)
 			case state != working && state != given:
 			case m.stopped() != nil:
 				d.abandonLate(m, now)
 			case m.began == 0:
 				if state == given || m.inHandler() {
-					m.began = max(now.Sub(d.came), 1)
+					m.began = max(now.Sub(d.arrived), 1)
 					if d.isolationWait > 0 { // until it hears of the start, the broker reports that the suspect waits
 						p.renewUnchanged(m, now)
 					}
@@ -115,7 +117,7 @@ func (p *partition) watchRunning(now time.Time) (unbegun []*incoming) {
 	if asks > 0 {
 		s.hurry()
 	}
-	return unbegun
+	return unstarted
 }
 
 // renewUnchanged queues a renewal after which the lock of a message has the same end. The caller holds mu.
@@ -129,7 +131,7 @@ func (d *delivery) ran(m *incoming, now time.Time) time.Duration {
 	if m.began == 0 {
 		return 0
 	}
-	return max(now.Sub(d.came)-m.began, time.Millisecond)
+	return max(now.Sub(d.arrived)-m.began, time.Millisecond)
 }
 
 // abandonLate gives up a stopped message shortly before its lock ends. A later verdict could count for its next

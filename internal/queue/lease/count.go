@@ -27,7 +27,7 @@ func (l *Leases) Count(ctx context.Context, q Queue) (sum queuewire.Counts, _ er
 		case err == nil:
 			sum.Include(&counts[i])
 			missing = nil
-		case !isNoQueue(err): // the group may just not have begun with a new partition
+		case !isNoQueue(err): // the group may have no state yet for a new partition
 			return queuewire.Counts{}, unavailable("count the jobs", err)
 		}
 	}
@@ -38,9 +38,9 @@ var errUnread = errors.New("the broker is still reading them")
 
 // countPartition repeats the call until the leader has read all records.
 func (l *Leases) countPartition(ctx context.Context, key peercall.Key) (queuewire.Counts, error) {
-	end := time.Now().Add(callWithin)
+	end := time.Now().Add(callTimeout)
 	for failures := 0; ; failures++ {
-		answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Count, attemptWithin, key, nil)
+		answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Count, attemptTimeout, key, nil)
 		var v queuewire.View
 		if err == nil {
 			answer.Result, err = peercall.Decode(answer.Result)
@@ -59,7 +59,7 @@ func (l *Leases) countPartition(ctx context.Context, key peercall.Key) (queuewir
 	}
 }
 
-// countHere returns the answer to a count.
+// countHere serves a Count request on the leader.
 func (l *Leases) countHere(ctx context.Context, p *sharehub.Partition) ([]byte, error) {
 	counts, err := p.Count(ctx)
 	if err == nil {

@@ -1,14 +1,12 @@
-// Package lease hands out jobs to callers that have no connection and are no members of the group,
-// as over HTTP. Any node serves any queue. The package knows no principal: its caller checks the
-// rights.
+// Package lease hands out jobs to callers that have no persistent connection and are not group members, such as HTTP
+// workers. Any node serves any queue. The package does no authorization: its caller checks permissions.
 //
 // # Leases
 //
-// Each take is a member of its own in the share partition, with a random name. Its locks are stored
-// before the take answers, so they hold through restarts and failovers. A job comes with a receipt
-// (receipt.go) that names the lease. A later delivery of the job has another lease, so an old receipt
-// cannot touch it. SQS asks for more: see [Take] and [Outcome].
-// Kafka's share consumers use the same share partitions.
+// A take is one request for jobs. Each take acts as a separate member of the share partition, with a random name. Its
+// locks are stored before it responds, so they survive restarts and failovers. Each job comes with a receipt
+// (receipt.go) that identifies the lease. A later delivery has another lease, so an old receipt cannot affect it. SQS
+// needs additional rules: see [Take] and [Outcome]. Kafka's share consumers use the same share partitions.
 //
 // A take may have an id. A caller that has lost the response abandons the id at any node, and the leaders return the
 // jobs as not started. They store the id with the locks, so that also works after a failover.
@@ -18,11 +16,10 @@
 //
 // # Long polls
 //
-// A take first asks the leader of each partition, without waiting. If there is nothing, it waits in
-// the queue's line on the caller's node (line.go). The line has one watch at the leader of each
-// partition, however many takes wait. A watch takes nothing: it says that jobs are ready, and the
-// line wakes that many takes. So no job is locked for a take that has ended, and a take never gets
-// jobs from two leaders at once.
+// A take first asks the leader of each partition, without waiting. If there are no jobs, it joins the queue's line, a
+// FIFO list on the caller's node (line.go). The line keeps one watch at the leader of each partition, however many
+// takes are waiting. A watch locks nothing: it reports how many jobs are ready, and the line wakes that many takes. So
+// no job is locked for a take that has ended, and a take never gets jobs from two leaders at once.
 //
 // # Goroutines and locks
 //

@@ -14,9 +14,9 @@ import (
 
 // Limits of a Holder.
 const (
-	// HoldFor is how long a Holder has a job after it was taken or extended.
+	// HoldFor is how long a Holder's lock lasts after a job was taken or extended.
 	HoldFor = 8 * time.Second
-	// MaxHeld is how many jobs one round takes.
+	// MaxHeld limits the jobs that one round takes.
 	MaxHeld = 1000
 	// MaxHeldBytes limits the bytes of these jobs. The first one may be larger.
 	MaxHeldBytes = 512 << 10
@@ -71,7 +71,7 @@ func (h *Holder) Ready() <-chan struct{} {
 	return h.waiter.woken
 }
 
-// Rest takes back Ready.
+// Rest cancels the wait that Ready started.
 func (h *Holder) Rest() {
 	if h.waiter != nil {
 		h.leases.leave(h.waiter, false)
@@ -91,8 +91,8 @@ func (h *Holder) woken() bool {
 	}
 }
 
-// Round stores settlements, and then takes its share of the jobs of one partition. It makes one attempt,
-// and does not wait for jobs. The result counts also with an error. It sorts settlements.
+// Round stores settlements, and then takes the Holder's share of the jobs of one partition. It makes one attempt, and
+// does not wait for jobs. The result is valid even with an error. Round sorts settlements in place.
 func (h *Holder) Round(ctx context.Context, settlements []Settlement, d Demand) (r Round, failure error) {
 	t := h.leases.Node.Image().TopicByID(h.queue.Topic.ID)
 	if t == nil {
@@ -107,7 +107,7 @@ func (h *Holder) Round(ctx context.Context, settlements []Settlement, d Demand) 
 	if n := len(settlements); n > 0 && settlements[0].Partition != settlements[n-1].Partition {
 		failure, settlements = h.settleTogether(ctx, settlements, &r), nil
 	}
-	until := time.Now().Add(searchWithin)
+	until := time.Now().Add(searchTimeout)
 	first, partitions, missing := h.next, int32(len(t.Partitions)), int32(0)
 	for i := range partitions {
 		number := (first + i) % partitions
@@ -119,7 +119,7 @@ func (h *Holder) Round(ctx context.Context, settlements []Settlement, d Demand) 
 			continue
 		}
 		switch err := h.ask(ctx, number, own, d, &r); {
-		case isNoQueue(err): // the group may just not have begun with a new partition
+		case isNoQueue(err): // the group may have no state yet for a new partition
 			missing++
 		case err != nil:
 			failure, r.Unsettled = unavailable("settle and take jobs", err), append(r.Unsettled, own...)
@@ -137,7 +137,8 @@ func (h *Holder) Round(ctx context.Context, settlements []Settlement, d Demand) 
 	return r, failure
 }
 
-// settleTogether asks all partitions of sorted settlements at once, so that no lease waits for the leader of another.
+// settleTogether sends sorted settlements to their partitions concurrently, so that one slow leader does not delay the
+// renewals at the others.
 func (h *Holder) settleTogether(ctx context.Context, settlements []Settlement, r *Round) (failure error) {
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -166,8 +167,8 @@ func ofPartition(all []Settlement, number int32) []Settlement {
 	return all[from:to]
 }
 
-// ask adds the answer of one partition to r. Jobs whose answer is lost are never extended, so their
-// locks run out.
+// ask sends a Hold request to one partition and adds the response to r. If the response is lost, its jobs are never
+// extended, so their locks expire.
 func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement, d Demand, r *Round) error {
 	l := h.leases
 	if leader := l.Node.Leader(h.queue.Topic.ID, number).Node; leader < 0 || !l.Node.Alive(leader) {
@@ -176,7 +177,7 @@ func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement
 	req := peercall.HoldRequest{
 		Key: h.queue.key(number), Lease: h.lease, MaxJobs: int64(d.Most), LockMillis: HoldFor.Milliseconds(), Round: holdBody(settlements, d),
 	}
-	answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Hold, holdAttemptWithin, req, nil)
+	answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Hold, holdAttemptTimeout, req, nil)
 	if err == nil {
 		answer.Result, err = peercall.Decode(answer.Result)
 	}
@@ -199,8 +200,9 @@ func (h *Holder) ask(ctx context.Context, number int32, settlements []Settlement
 	return nil
 }
 
-// holdAttemptWithin leaves time to extend the locks at the next leader, if one does not answer.
-const holdAttemptWithin = 4 * time.Second
+// holdAttemptTimeout is short enough to extend the locks at a new leader if the current one does not respond.
+const holdAttemptTimeout = 4 * time.Second
 
-// searchWithin is how long a round looks for jobs for consumers, because no lease is extended meanwhile. Ready finds the rest.
-const searchWithin = time.Second
+// searchTimeout limits how long a round searches partitions for jobs, because no locks are extended meanwhile. Ready
+// reports the jobs in the remaining partitions.
+const searchTimeout = time.Second

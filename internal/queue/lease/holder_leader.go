@@ -10,7 +10,7 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// holdHere answers one round of a Holder, when all that it has changed is stored.
+// holdHere serves one round of a Holder on the leader. It returns when all changes are stored.
 func (l *Leases) holdHere(ctx context.Context, p *sharehub.Partition, req peercall.HoldRequest) peercall.ReadyAnswer {
 	body, err := l.settleAndTake(ctx, p, req)
 	if err != nil {
@@ -31,7 +31,7 @@ func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req p
 	if err == nil && len(lost) > 0 { // a node that has lost the partition does not know the newest locks
 		err = l.confirmLeading(req.Key)
 	}
-	if err == nil && releases { // they are available only when that is stored, and must not be passed
+	if err == nil && releases { // released jobs are ready only once stored, and later jobs must not overtake them
 		err = p.StoreLease(ctx, member)
 	}
 	if err != nil {
@@ -57,7 +57,7 @@ func (l *Leases) settleAndTake(ctx context.Context, p *sharehub.Partition, req p
 	return body, err
 }
 
-// acknowledgementsOf joins neighbours with the same verdict. releases says that some job goes back.
+// acknowledgementsOf merges consecutive offsets with the same verdict. releases reports whether any job is released.
 func acknowledgementsOf(settlements []Settlement, lock time.Duration) (acks []share.Acknowledgement, releases bool) {
 	for i, s := range settlements {
 		if i > 0 && s.Offset <= settlements[i-1].Offset {

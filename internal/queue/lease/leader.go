@@ -80,7 +80,7 @@ func (l *Leases) withPartition(k peercall.Key, r node.Replica, fail peercall.Rep
 	})
 }
 
-// open returns a share partition, or ErrNoQueue if the group has not begun with the partition.
+// open returns a share partition, or ErrNoQueue if the group has not started consuming the partition.
 func (l *Leases) open(ctx context.Context, k share.Key, r node.Replica) (*sharehub.Partition, error) {
 	if p := l.Hub.Find(k); p != nil && p.Current() {
 		return p, nil
@@ -115,20 +115,20 @@ func (l *Leases) takeOrRefer(ctx context.Context, p *sharehub.Partition, req pee
 			return peercall.TakeAnswer{Referred: true, MoreUrgent: other, Result: peercall.Success()}
 		}
 	}
-	for end := time.Now().Add(deadLettersWithin); ; {
+	for end := time.Now().Add(deadLettersTimeout); ; {
 		a := peercall.TakeAnswer{Result: l.takeHere(ctx, p, req)}
 		if req.Flags&peercall.TakeThorough == 0 || !isEmpty(a.Result) {
 			return a
 		}
 		a.AllLocked = p.AllLocked()
-		if !p.AwaitDeadLetters(ctx, end) || time.Now().After(end) { // the next job with the key of one may be ready now
+		if !p.AwaitDeadLetters(ctx, end) || time.Now().After(end) { // a written dead letter may unblock the next job with its key
 			return a
 		}
 	}
 }
 
-// deadLettersWithin is how long a thorough take waits for dead letters.
-const deadLettersWithin = time.Second
+// deadLettersTimeout is how long a thorough take waits for dead letters.
+const deadLettersTimeout = time.Second
 
 // isEmpty reports whether the answer of a take has neither jobs nor an error.
 func isEmpty(body []byte) bool { return bytes.Equal(body, peercall.Success()) }
@@ -166,7 +166,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 		taken.Release()
 		if err != nil {
 			p.Return(member, taken.Deliveries)
-			if errors.Is(err, errNoRoom) { // the caller asks again
+			if errors.Is(err, errNoMemory) { // the caller asks again
 				return head, 0, nil
 			}
 			return nil, 0, err
@@ -180,7 +180,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 		if len(a.offsets) > 0 && !fetch.Limits.Looks {
 			err = p.StoreLease(ctx, member)
 		}
-		l.reading.Release(a.room)
+		l.reading.Release(a.reserved)
 		if len(a.offsets) == 0 {
 			continue
 		}
@@ -255,7 +255,7 @@ func (l *Leases) settleHere(ctx context.Context, p *sharehub.Partition, req peer
 	return result, nil
 }
 
-// confirmLeading returns an error if another node may lead the partition by now.
+// confirmLeading returns an error unless this node is confirmed to still lead the partition.
 func (l *Leases) confirmLeading(k peercall.Key) error {
 	if !l.Host.ConfirmLeading([]replication.GroupID{{Topic: k.Topic, Partition: k.Partition}})[0] {
 		return host.ErrOutdated
@@ -263,5 +263,5 @@ func (l *Leases) confirmLeading(k peercall.Key) error {
 	return nil
 }
 
-// final reports whether another attempt would get the same error.
-func final(err error) bool { return isNoQueue(err) || errors.Is(err, kerr.PolicyViolation) }
+// isPermanent reports whether another attempt would get the same error.
+func isPermanent(err error) bool { return isNoQueue(err) || errors.Is(err, kerr.PolicyViolation) }

@@ -21,7 +21,7 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// Node is what Leases needs from the process as a member of the cluster.
+// Node gives Leases access to the cluster's metadata.
 type Node interface {
 	Image() *cluster.Image
 	Leader(topic [16]byte, partition int32) node.Leadership
@@ -29,13 +29,13 @@ type Node interface {
 	Propose(ctx context.Context, cmd cluster.Command) (cluster.Result, error)
 }
 
-// Config is what Leases is built on.
+// Config holds the dependencies of Leases.
 type Config struct {
 	Host  *host.Host
 	Node  Node
 	Peers *peercall.Peers
 	Hub   *sharehub.Hub
-	// Begun reports whether a group has begun with a partition, or begins there without a member.
+	// Begun reports whether a group has started consuming a partition, or starts there without needing a member.
 	Begun func(ctx context.Context, k share.Key) (bool, error)
 }
 
@@ -67,7 +67,7 @@ func New(cfg Config) *Leases {
 type Queue struct {
 	Topic *cluster.Topic
 	Group string
-	ID    uint64 // tells its receipts from those of an earlier queue on the topic; it may be 0
+	ID    uint64 // distinguishes its receipts from those of an earlier queue on the topic; it may be 0
 }
 
 // signedName returns the name for which its receipts are signed.
@@ -111,34 +111,34 @@ const (
 	MaxBytes = 4 << 20
 )
 
-// attemptWithin is how long a leader has for one call, and callWithin is how long a call is repeated.
+// attemptTimeout limits one call to a leader, and callTimeout limits how long a call is retried.
 const (
-	attemptWithin = 5 * time.Second
-	callWithin    = 15 * time.Second
+	attemptTimeout = 5 * time.Second
+	callTimeout    = 15 * time.Second
 )
 
 // Errors that callers tell apart.
 var (
-	// ErrNoQueue says that the group has not begun with the topic, or that one of them is deleted.
+	// ErrNoQueue means that the group has not started consuming the topic, or that either was deleted.
 	ErrNoQueue = protocol.Errorf(kerr.GroupIDNotFound, "there is no such queue")
-	// ErrReceipt says that this cluster has not issued a receipt for this queue.
+	// ErrReceipt means that the receipt was not issued by this cluster for this queue.
 	ErrReceipt = protocol.Errorf(kerr.InvalidRequest,
 		"this is no receipt of this queue: send it unchanged, to the queue and group that it was taken from")
-	// ErrEnded says that the caller does not have the job any more.
+	// ErrEnded means that the caller no longer holds the job.
 	ErrEnded = protocol.Errorf(kerr.InvalidRecordState,
 		"the lease has ended: its time is over, or the receipt was used before; stop working on this job")
-	// ErrFinished takes the place of ErrEnded for an Exact outcome, if the job will not come again.
+	// ErrFinished replaces ErrEnded for an Exact outcome if the job will not be redelivered.
 	ErrFinished = errors.New("the job is finished already")
-	// ErrTooLong refuses an Exact extension.
+	// ErrTooLong means that an Exact extension would make the lease last more than 12 hours.
 	ErrTooLong = protocol.Errorf(kerr.PolicyViolation, "a lease ends at most 12 hours after the job was taken")
 	// ErrRanTooLong and ErrCancelled say that the delivery is stopped (share.Stop).
 	ErrRanTooLong = errors.New(queuewire.RanTooLong + ", so this delivery has failed; stop working on it, and nack it unless you have answered")
 	ErrCancelled  = errors.New(queuewire.WasCancelled + "; stop working on it, and nack it")
-	// ErrAllLocked says why a Thorough take has no jobs.
+	// ErrAllLocked means that a Thorough take got no jobs because a partition is at its lock limit.
 	ErrAllLocked = errors.New("workers have as many jobs as the queue allows (share.partition.max.record.locks)")
 )
 
-// unavailable is the error of a call that did not reach its end.
+// unavailable returns the retriable error for a call that did not complete.
 func unavailable(doing string, why error) error {
 	_, text := protocol.ErrorOf(why)
 	return protocol.Errorf(kerr.LeaderNotAvailable, "%s: %s; try again", doing, text)

@@ -13,8 +13,8 @@ const (
 	watchFor = 20 * time.Second
 	// checkEvery is how often a line looks for new partitions and new leaders.
 	checkEvery = 2 * time.Second
-	// mostWoken is how many takes one answer of a watch wakes.
-	mostWoken = 64
+	// maxWoken is how many takes one answer of a watch wakes.
+	maxWoken = 64
 )
 
 // watchBackoff delays a watch after others have led to no job, so that a partition which fails, or
@@ -26,7 +26,7 @@ type queueKey struct {
 	group string
 }
 
-// line has the takes that wait for one queue on this node. Leases.mu guards it.
+// line is the FIFO list of takes that wait for one queue on this node. Leases.mu guards it.
 type line struct {
 	key     queueKey
 	waiters list.List // of *waiter; the first is woken first
@@ -34,9 +34,8 @@ type line struct {
 	misses  []int     // by partition: how many watches in a row have led to no job
 }
 
-// watch is one round for a partition: the call to its leader, and then the takes that the answer
-// wakes. The next round begins when all of them have asked, because the leader would report the same
-// jobs again before.
+// watch is one round of waiting for a partition: the call to its leader, and then the takes that the response wakes.
+// The next round starts only after all those takes have asked for jobs, or the leader would report the same jobs again.
 type watch struct {
 	partition int32
 	epoch     int32 // of the leader that was asked
@@ -80,7 +79,7 @@ func (n *line) grow(partitions int) {
 	}
 }
 
-// leave takes a take out of its line. If it was woken, gotJobs says what came of that.
+// leave removes a take from its line. If the take was woken, gotJobs reports whether it then received jobs.
 func (l *Leases) leave(w *waiter, gotJobs bool) {
 	l.mu.Lock()
 	n := w.line
@@ -137,7 +136,7 @@ func (l *Leases) ask(n *line, w *watch) {
 			_, err = peercall.Decode(a.Result)
 		}
 		if isNoQueue(err) || l.Node.Image().TopicByID(key.Topic) == nil {
-			a.Ready = mostWoken // the takes find out themselves, and end
+			a.Ready = maxWoken // the takes find out themselves, and end
 		}
 		l.mu.Lock()
 		if a.Ready > 0 || err != nil {
@@ -145,7 +144,7 @@ func (l *Leases) ask(n *line, w *watch) {
 		} else {
 			n.misses[w.partition] = 0
 		}
-		for w.woken < int(min(a.Ready, mostWoken)) && n.waiters.Len() > 0 {
+		for w.woken < int(min(a.Ready, maxWoken)) && n.waiters.Len() > 0 {
 			next := n.waiters.Remove(n.waiters.Front()).(*waiter)
 			next.by, next.partition = w, w.partition
 			close(next.woken)
@@ -173,7 +172,7 @@ func (l *Leases) check(n *line) {
 	for _, w := range n.watches {
 		switch {
 		case w == nil:
-		case l.Node.Leader(n.key.topic, w.partition).Epoch != w.epoch, time.Since(w.began) > watchFor+attemptWithin:
+		case l.Node.Leader(n.key.topic, w.partition).Epoch != w.epoch, time.Since(w.began) > watchFor+attemptTimeout:
 			n.end(w)
 		default:
 			used = true

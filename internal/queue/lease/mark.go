@@ -7,14 +7,14 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
-// Mark is the upper part of a lease's number, and says whose it is. So every leader can tell which caller has
-// a job, and nothing is stored for that. It is only shown, and decides about no receipt.
+// Mark is the high bits of a lease's number, and identifies the caller. Any leader can therefore report who holds a job
+// without storing more state. It is for display only, and plays no part in validating receipts.
 type Mark uint32
 
 // OfHolder is the mark of all Holders.
 const OfHolder Mark = 0
 
-// randomBits is how many bits of a lease's 63 are not its mark.
+// randomBits is the number of random low bits in a 63-bit lease number. The remaining bits are the mark.
 const randomBits = share.GatewayLeaseBits
 
 // NewMark returns the mark for a hash of a caller.

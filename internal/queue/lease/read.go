@@ -16,43 +16,43 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// A node reads readingBytes of large takes at a time. One message can be a job of hundreds of queues at the
-// same moment, and their takers learn its size only from the answer.
+// readingBytes is a node's memory budget for reading large takes. One message can be a job in hundreds of queues at
+// once, and callers learn its size only from the response.
 const (
-	readingBytes  = 32 << 20
-	readingWithin = time.Second
-	// leastReading is the size below which a take needs no room.
-	leastReading = 256 << 10
+	readingBytes   = 32 << 20
+	reserveTimeout = time.Second
+	// minReservedBytes is the size below which a take reserves no memory.
+	minReservedBytes = 256 << 10
 	// firstAllowance covers the largest batches that producers make by default, so these are decoded only once.
 	firstAllowance = 1 << 20
-	// largeAnswer is the size above which an answer keeps its room until the locks are stored. Smaller ones do not,
-	// so that a queue whose state is slow to store cannot hold up the usual takes of other queues.
-	largeAnswer = 2 << 20
+	// largeResponse is the size above which a response keeps its memory reservation until the locks are stored. Smaller
+	// ones release it sooner, so that a queue whose state is slow to store cannot block ordinary takes of other queues.
+	largeResponse = 2 << 20
 )
 
 var (
-	errNoRoom        = errors.New("the node has no memory to read the jobs")
+	errNoMemory      = errors.New("the node has no memory to read the jobs")
 	errOverAllowance = errors.New("the jobs decompress to more than the take has room for")
 )
 
-// readJobs fills a with the taken jobs, when the node has memory for that. After nil, the caller releases a.room.
+// readJobs reserves memory and fills a with the taken jobs. On success, the caller must release a.reserved.
 //
-// A compressed batch does not tell how large its records are. So a take begins with a small allowance for them, and
-// starts over with a fourfold one, and with room for that, whenever the allowance is too small.
+// The decompressed size of a batch is not known in advance. So a take starts with a small allowance. Whenever that is
+// exceeded, it starts over with four times the allowance and a matching reservation.
 func (l *Leases) readJobs(ctx context.Context, a *takeAnswer, taken *sharehub.Taken) error {
 	stored := taken.Bytes()
 	empty := *a
 	for allowance, needs := firstAllowance, stored; ; {
-		room, ok := l.roomToRead(ctx, int64(needs))
+		reserved, ok := l.reserveMemory(ctx, int64(needs))
 		if !ok {
-			return errNoRoom
+			return errNoMemory
 		}
 		a.allowance = allowance
 		err := a.read(taken)
-		if err == nil && len(a.body) > largeAnswer {
-			a.room = min(room, int64(cap(a.body)))
+		if err == nil && len(a.body) > largeResponse {
+			a.reserved = min(reserved, int64(cap(a.body)))
 		}
-		l.reading.Release(room - a.room)
+		l.reading.Release(reserved - a.reserved)
 		if !errors.Is(err, errOverAllowance) {
 			return err
 		}
@@ -62,25 +62,25 @@ func (l *Leases) readJobs(ctx context.Context, a *takeAnswer, taken *sharehub.Ta
 	}
 }
 
-func (l *Leases) roomToRead(ctx context.Context, bytes int64) (room int64, ok bool) {
-	if bytes < leastReading {
+func (l *Leases) reserveMemory(ctx context.Context, bytes int64) (reserved int64, ok bool) {
+	if bytes < minReservedBytes {
 		return 0, true
 	}
-	if room, ok := l.reading.TryAcquire(bytes); ok {
-		return room, true
+	if reserved, ok := l.reading.TryAcquire(bytes); ok {
+		return reserved, true
 	}
-	ctx, cancel := context.WithTimeout(ctx, readingWithin)
+	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)
 	defer cancel()
 	return l.reading.Acquire(bytes, ctx.Done())
 }
 
-// takeAnswer turns acquired records into the answer of a take.
+// takeAnswer builds the response to a take from the acquired records.
 type takeAnswer struct {
 	deliveries map[int64]*share.Delivery // the acquired offsets that are not dealt with yet
 	extras     bool                      // see lockJobs
 	limit      int                       // for the bytes of body, unless it has only one job
 	allowance  int                       // see readJobs; it limits a decompressed batch, and the body that such batches fill
-	room       int64                     // that body has of Leases.reading
+	reserved   int64                     // bytes of Leases.reading that are reserved for body
 	body       []byte
 	offsets    []int64                 // of the jobs in body
 	begins     []int                   // where each of them begins in body; only kept for listByKey
@@ -88,8 +88,8 @@ type takeAnswer struct {
 	others     []share.Acknowledgement // for the acquired offsets that are not in the answer
 }
 
-// readRooms has buffers for the batches of a take. Its answer has copies.
-var readRooms = sync.Pool{New: func() any { return new([]byte) }}
+// readBuffers pools the buffers into which batches are read. Responses copy the data, so a buffer can be reused.
+var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func (a *takeAnswer) read(taken *sharehub.Taken) error {
 	a.deliveries = map[int64]*share.Delivery{}
@@ -136,10 +136,10 @@ func (a *takeAnswer) listByKey(order []share.Delivery) {
 }
 
 func (a *takeAnswer) readPart(part log.Range) error {
-	room := readRooms.Get().(*[]byte)
-	raw := slices.Grow((*room)[:0], part.Len())[:part.Len()]
-	if *room = raw; cap(raw) <= 2*MaxHeldBytes {
-		defer readRooms.Put(room)
+	buffer := readBuffers.Get().(*[]byte)
+	raw := slices.Grow((*buffer)[:0], part.Len())[:part.Len()]
+	if *buffer = raw; cap(raw) <= 2*MaxHeldBytes {
+		defer readBuffers.Put(buffer)
 	}
 	if _, err := part.ReadAt(raw, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read jobs: %w", err)

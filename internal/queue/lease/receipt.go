@@ -36,12 +36,12 @@ type receipt struct {
 	fingerprint uint64
 }
 
-// receiptForms has the sizes of a receipt by its version. All bytes are a multiple of 3, so that one receipt
-// has one text.
+// receiptForms lists the sizes of a receipt by version. Each total is a multiple of 3, so a receipt has exactly one
+// base64 encoding.
 var receiptForms = [...]struct{ signed, all int }{1: {39, 54}, 2: {47, 63}}
 
-// mostReceiptBytes is the size of the largest form.
-const mostReceiptBytes = 63
+// maxReceiptBytes is the size of the largest form.
+const maxReceiptBytes = 63
 
 // memberOf returns the name of a lease in its share partition.
 func memberOf(lease int64) string {
@@ -49,7 +49,7 @@ func memberOf(lease int64) string {
 }
 
 func (r *receipt) text(key, group string) string {
-	b := append(append(make([]byte, 0, mostReceiptBytes), 2), r.topic[:]...)
+	b := append(append(make([]byte, 0, maxReceiptBytes), 2), r.topic[:]...)
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(b, uint32(r.partition)), uint64(r.offset))
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(b, uint16(r.deliveries)), uint64(r.lease))
 	b = binary.BigEndian.AppendUint64(b, r.fingerprint)
@@ -57,7 +57,7 @@ func (r *receipt) text(key, group string) string {
 	return base64.RawURLEncoding.EncodeToString(append(b, mac[:receiptForms[b[0]].all-len(b)]...))
 }
 
-// signer is an HMAC with its key. One that is used again hashes half as much, and allocates nothing.
+// signer is an HMAC with its key. Reusing it halves the hashing and avoids allocations.
 type signer struct {
 	key    string
 	mac    hash.Hash
@@ -81,7 +81,7 @@ func sign(key, group string, signed []byte) [sha256.Size]byte {
 
 // parseReceipt returns false unless text was made with this key for this group.
 func parseReceipt(key, group, text string) (receipt, bool) {
-	if key == "" || len(text) > base64.RawURLEncoding.EncodedLen(mostReceiptBytes) {
+	if key == "" || len(text) > base64.RawURLEncoding.EncodedLen(maxReceiptBytes) {
 		return receipt{}, false
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
@@ -117,7 +117,7 @@ func (l *Leases) receiptKey(ctx context.Context) (string, error) {
 	if key := l.Node.Image().ReceiptKey(); key != "" {
 		return key, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if _, err := l.Node.Propose(ctx, &cluster.SetReceiptKey{Key: rand.Text()}); err != nil {
 		return "", unavailable("store the key for receipts", err)

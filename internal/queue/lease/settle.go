@@ -37,12 +37,13 @@ type Outcome struct {
 	Error queuewire.JobError
 	// Results is empty, or has an entry for each receipt of an Ack. A job whose entry is nil gets no result.
 	Results []*queuewire.ResultReport
-	// Exact makes a receipt count only for its own delivery, limits a lease to 12 hours in all, and tells
+	// Exact makes a receipt valid only for its own delivery, limits a lease to 12 hours in total, and distinguishes
 	// [ErrFinished] from [ErrEnded].
 	Exact bool
-	// Late lets a receipt count after its time, as long as nobody else has the job. Every Ack is treated so. Other verdicts
-	// need Exact too. If the job was delivered again, an Extend can only hide it for longer, and a Release without delay does
-	// nothing. Late has no effect in a queue with order by key, or on another job that has got the receipt's offset after a restore.
+	// Late accepts an expired receipt as long as nobody else holds the job. It is implied for an Ack, and other verdicts
+	// also need Exact. If the job was redelivered, an Extend can only hide it for longer, and a Release without delay does
+	// nothing. Late has no effect in a queue with order by key, or if another job has reused the receipt's offset after a
+	// restore.
 	Late bool
 	// Next is optional, and only for an Ack.
 	Next NextTake
@@ -160,15 +161,15 @@ func (l *Leases) settleLease(ctx context.Context, q Queue, jobs []settledJob, o 
 	}
 }
 
-// EndWaits makes the jobs of a queue ready that are snoozed or wait for a retry. It asks each leader once.
+// EndWaits makes a queue's snoozed jobs and those in retry backoff ready. It asks each leader once.
 func (l *Leases) EndWaits(ctx context.Context, q Queue) error {
-	return l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: endWaits})
+	return l.broadcast(ctx, q, peercall.SettleRequest{Verdict: endWaits})
 }
 
 // EndCutOffWaits is EndWaits, and also ends the locks of jobs whose push requests were cut off. Release 0.6 ignores
 // the flag that asks for that.
 func (l *Leases) EndCutOffWaits(ctx context.Context, q Queue) error {
-	return l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: endWaits, Late: true})
+	return l.broadcast(ctx, q, peercall.SettleRequest{Verdict: endWaits, Late: true})
 }
 
 // AbandonTake returns the jobs of the take with an id as not started, and ends that take if it is still under way.
@@ -178,18 +179,18 @@ func (l *Leases) AbandonTake(ctx context.Context, q Queue, id TakeID) error {
 	if err != nil {
 		return err
 	}
-	err = l.tellLeaders(ctx, q, peercall.SettleRequest{Verdict: abandonTake, Lease: int64(id.hash(key, q))})
+	err = l.broadcast(ctx, q, peercall.SettleRequest{Verdict: abandonTake, Lease: int64(id.hash(key, q))})
 	if err != nil {
 		return unavailable("abandon the take", err)
 	}
 	return nil
 }
 
-// toldTogether is how many partitions tellLeaders asks at a time.
-const toldTogether = 32
+// broadcastConcurrency is how many partitions broadcast calls at a time.
+const broadcastConcurrency = 32
 
-// tellLeaders sends a request without jobs to all partitions of a queue.
-func (l *Leases) tellLeaders(ctx context.Context, q Queue, req peercall.SettleRequest) error {
+// broadcast sends a request without jobs to all partitions of a queue.
+func (l *Leases) broadcast(ctx context.Context, q Queue, req peercall.SettleRequest) error {
 	req.Jobs = settleBody(nil, "")
 	errs := make([]error, len(q.Topic.Partitions))
 	calls := make([]func(), len(errs))
@@ -203,14 +204,14 @@ func (l *Leases) tellLeaders(ctx context.Context, q Queue, req peercall.SettleRe
 			}
 		}
 	}
-	wait.Parallel(calls, toldTogether)
+	wait.Parallel(calls, broadcastConcurrency)
 	return cmp.Or(errs...)
 }
 
 // otherTopic returns the error for a receipt with the id of another topic than the queue's. The topic
 // may have been created again, without this node knowing it yet.
 func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
-	ctx, cancel := context.WithTimeout(ctx, attemptWithin)
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	switch deleted, err := l.Host.TopicDeleted(ctx, id); {
 	case err != nil:
@@ -225,7 +226,7 @@ func (l *Leases) otherTopic(ctx context.Context, q Queue, id [16]byte) error {
 
 // settleAtLeader makes one attempt of a request, and returns the result of settleHere at the leader.
 func (l *Leases) settleAtLeader(ctx context.Context, req peercall.SettleRequest) (standings []byte, err error) {
-	answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Settle, attemptWithin, req, nil)
+	answer, err := peercall.AwaitLeaderOnce(ctx, l.Peers, peercall.Settle, attemptTimeout, req, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -254,7 +255,7 @@ func (l *Leases) settleOffsets(ctx context.Context, key peercall.Key, of receipt
 		req.HasNextTake = true
 		req.Jobs = append(binary.BigEndian.AppendUint64(nil, o.Next.hash), req.Jobs...)
 	}
-	ended, end := error(ErrEnded), time.Now().Add(callWithin)
+	ended, end := error(ErrEnded), time.Now().Add(callTimeout)
 	for failures := 0; ; failures++ {
 		standings, err := l.settleAtLeader(ctx, req)
 		switch {
@@ -280,7 +281,7 @@ func (l *Leases) settleOffsets(ctx context.Context, key peercall.Key, of receipt
 			err = peercall.ErrMalformed
 		case isNoQueue(err), l.Node.Image().TopicByID(key.Topic) == nil:
 			return slices.Repeat([]error{ErrEnded}, len(offsets))
-		case final(err):
+		case isPermanent(err):
 			return slices.Repeat([]error{err}, len(offsets))
 		}
 		failure := unavailable("it is not known whether this was stored", err)

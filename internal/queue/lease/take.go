@@ -14,7 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Take is what a caller asks for.
+// Take is a request for jobs.
 type Take struct {
 	Max        int           // jobs, from 1 to MaxJobs
 	Wait       time.Duration // how long to wait if there is no job
@@ -24,22 +24,23 @@ type Take struct {
 	// SameKey lets a queue with order by key give several jobs of one key, in their order and key by key.
 	// While one of them is leased, no other take gets a later job of that key.
 	SameKey bool
-	// Thorough is for callers that conclude something from an empty answer. That then waits for the dead
-	// letters which are on their way. Without Wait, it is [ErrAllLocked] if that is the reason.
+	// Thorough is for callers that rely on an empty result. Before returning one, the take waits for pending dead letters,
+	// which may unblock jobs. Without Wait, it returns [ErrAllLocked] if the lock limit is why there are no jobs.
 	Thorough bool
-	// Attempt, if it is not empty, names the lease. While that has jobs, a take with the same Attempt gets
-	// them again, with the same receipts. So they do not go back if the caller leaves.
+	// Attempt, if it is not empty, identifies the lease. While the lease holds jobs, a take with the same Attempt gets
+	// them again, with the same receipts. They are therefore not released if the caller disconnects.
 	Attempt string
 	// Look is for a caller that starts none of the jobs, and snoozes or returns each at once. They count neither for the
 	// queue's rate and concurrency, nor as deliveries.
 	Look bool
-	// Insist is for a long Visibility. The take repeats the return of jobs whose answer was lost. If its context ends,
-	// it waits for the leader's answer and gives those jobs back before it returns, because the node may be about to stop.
+	// Insist tries harder to release jobs whose response was lost, which matters with a long Visibility. The take repeats
+	// the release. If its context ends, it waits for the leader's response and releases the jobs before it returns,
+	// because the node may be about to stop.
 	Insist bool
 	// Pushes says that the caller is the broker's own pusher. It must extend its jobs every few seconds, because
 	// they are otherwise cut off (share.CutOffAfter).
 	Pushes bool
-	// Mark says who takes. The lease of an Attempt has none, because another program may repeat it.
+	// Mark identifies the caller. It is not used with an Attempt, because another program may repeat that take.
 	Mark Mark
 	// Worker names the caller in the histories of its jobs.
 	Worker string
@@ -47,8 +48,8 @@ type Take struct {
 	Isolates bool
 	// ID, if it is not zero, lets a caller that has lost the response abandon the take.
 	ID TakeID
-	// Turn, if it is not nil, is called before each question to a leader, and end after the answer. So a caller can
-	// have memory for the answer, without holding any while it waits for jobs.
+	// Turn, if it is not nil, is called before each request to a leader, and end after the response. This lets a caller
+	// reserve memory for the response without holding it during a long poll.
 	Turn func(context.Context) (end func(), _ error)
 }
 
@@ -74,11 +75,11 @@ type taking struct {
 	queue     Queue
 	key       string // for receipts
 	id        uint64 // the hash of ID
-	allLocked bool   // a leader has said so
+	allLocked bool   // a leader has reported that its partition is at the lock limit
 }
 
-// Take leases jobs of one partition. It returns none if the wait is over. If ctx ends, it returns
-// the error of ctx, and jobs that were on their way go back without using a delivery.
+// Take leases jobs from one partition. It returns no jobs if the wait times out. If ctx ends, it returns the error of
+// ctx, and jobs in flight are released without counting as an attempt.
 func (l *Leases) Take(ctx context.Context, q Queue, take Take) ([]Job, error) {
 	end := time.Now().Add(take.Wait)
 	key, err := l.receiptKey(ctx)
@@ -125,7 +126,7 @@ func (t *taking) wait(ctx context.Context, end time.Time) ([]Job, error) {
 		}
 		jobs, err := t.from(ctx, w.partition)
 		t.leave(w, len(jobs) > 0)
-		if isNoQueue(err) { // the group may just not have begun with a new partition
+		if isNoQueue(err) { // the group may have no state yet for a new partition
 			jobs, err = t.fromAny(ctx)
 		}
 		if len(jobs) > 0 || endsTake(err) {
@@ -139,7 +140,8 @@ func endsTake(err error) bool { return isNoQueue(err) || IsAbandoned(err) }
 
 // fromAny asks one partition after the other until one has jobs. It fails only if none has answered.
 func (t *taking) fromAny(ctx context.Context) ([]Job, error) {
-	// The first is chosen at random. With turns, takes for other queues could always leave this one the same.
+	// Start at a random partition. With a shared round-robin counter, takes for other queues could make this queue always
+	// start at the same one.
 	partitions := len(t.queue.Topic.Partitions)
 	first := rand.N(partitions)
 	var failure error = ErrNoQueue
@@ -181,7 +183,7 @@ func (t *taking) from(ctx context.Context, partition int32) ([]Job, error) {
 	return t.ask(ctx, partition, peercall.TakeAnyway)
 }
 
-// referral is the answer of a leader that has more urgent jobs in this partition.
+// referral is the number of another partition in which the leader has more urgent jobs.
 type referral int32
 
 func (referral) Error() string { return "another partition has more urgent jobs" }
@@ -225,7 +227,7 @@ func (t *taking) ask(ctx context.Context, partition int32, flags peercall.TakeFl
 	if t.Insist {
 		awaiting = context.WithoutCancel(ctx)
 	}
-	answer, err := peercall.AwaitLeaderOnce(awaiting, t.Peers, peercall.Take, attemptWithin, req, giveBack)
+	answer, err := peercall.AwaitLeaderOnce(awaiting, t.Peers, peercall.Take, attemptTimeout, req, giveBack)
 	if t.Insist && errors.Is(err, peercall.ErrNoAnswer) { // the answer may never come
 		t.returnLater(key, lease)
 	}
@@ -299,16 +301,17 @@ func (t *taking) addReceipts(jobs []Job, partition int32, lease int64) {
 	}
 }
 
-// returnLease gives back the jobs of a lease that no caller has got, if there are any. It does not
-// wait; over is closed when the call has ended. If it fails, their locks run out.
+// returnLease releases any jobs of a lease that never reached the caller. It does not block; over is closed when the
+// call ends. If the call fails, the locks expire normally.
 func (l *Leases) returnLease(key peercall.Key, lease int64) (over <-chan struct{}) {
-	ctx, cancel := context.WithTimeout(l.Host.UntilStop(), callWithin)
+	ctx, cancel := context.WithTimeout(l.Host.UntilStop(), callTimeout)
 	req := peercall.SettleRequest{Key: key, Lease: lease, Jobs: settleBody(nil, "")}
 	peercall.AskLeader(ctx, l.Peers, peercall.Settle, req, func(peercall.ResultAnswer, error) { cancel() })
 	return ctx.Done()
 }
 
-// returnLater repeats returnLease for a minute. A leader that has stood still may see the first one before the take.
+// returnLater repeats returnLease for a minute, because a leader that was frozen may process the first release before
+// the take.
 func (l *Leases) returnLater(key peercall.Key, lease int64) {
 	if l.Host.UntilStop().Err() != nil {
 		return

@@ -15,8 +15,8 @@ var ErrAbandoned = protocol.Errorf(kerr.OperationNotAttempted, "a take with this
 // rememberedTakes is how many abandoned takes a partition remembers, at least.
 const rememberedTakes = 1000
 
-// abandonedTakes remembers takes, because one may reach the leader after it was abandoned: it may be a long poll,
-// or its node may be frozen. When the recent ones are too many, they replace the older ones.
+// abandonedTakes remembers the ids of abandoned takes. A take can reach the leader after it was abandoned, if it is a
+// long poll or its node was frozen. When recent is full, it replaces older.
 type abandonedTakes struct {
 	recent, older map[uint64]bool
 }
@@ -31,8 +31,8 @@ func (a *abandonedTakes) add(take uint64) {
 	a.recent[take] = true
 }
 
-// AbandonTake returns the records of a take (share.Worker.Take) as not started, and lets it get no others.
-// It returns when that is stored.
+// AbandonTake releases the records of a take (share.Worker.Take) as not started, and refuses further requests with its
+// id. It returns when the release is stored.
 func (p *Partition) AbandonTake(ctx context.Context, take uint64) error {
 	if take == 0 {
 		return nil // it stands for all takes without an id

@@ -23,9 +23,8 @@ func (p *Partition) ReadAhead() {
 	p.hub.wg.Go(func() { p.withShare(func(*share.Partition) { p.readAhead(plainAhead) }) })
 }
 
-// readAhead starts reading ahead to the end of the log. It reads the first part itself, and turn
-// reads the others. It leaves a longer backlog than plain to a group that needs no keys or headers.
-// The caller holds mu.
+// readAhead starts reading ahead to the end of the log. It reads the first part itself, and turn reads the rest. It
+// does nothing if the backlog exceeds plain and the group needs no keys or headers. The caller holds mu.
 func (p *Partition) readAhead(plain int64) {
 	end := p.stableEnd()
 	if p.mu.config.ReadsRecords() || end-p.mu.share.End() <= plain {

@@ -21,7 +21,7 @@ import (
 // A destination that fails must not hold up the others. Its dead letters are skipped, and so are its later
 // ones, which keeps their order. After a pause, a new attempt goes through all that were skipped.
 
-// Pass sends a dead letter to queues that are no topics.
+// Pass sends a dead letter to queues that are not backed by topics.
 type Pass struct {
 	// To names these queues, and is not empty. The dead letters with the same To arrive in order.
 	To string
@@ -38,14 +38,14 @@ type destination struct {
 	pass      string
 }
 
-// routing is what a deadLetterWriter knows of the dead letters that it has skipped.
+// routing tracks the dead letters that a deadLetterWriter has skipped.
 type routing struct {
 	failed    map[destination]bool    // in this attempt
 	skipped   bool                    // this attempt has skipped a dead letter
 	unvisited int64                   // how many dead letters this attempt must try before the next one may begin
 	copies    map[int64][]destination // by offset: the destinations that have a skipped dead letter already
 	retry     time.Time               // when the next attempt begins; zero: none is planned
-	pause     time.Duration           // before that; 0: the last attempt has skipped nothing
+	pause     time.Duration           // the backoff before retry; 0: the last attempt has skipped nothing
 	logged    string                  // the last error that was logged
 }
 
@@ -71,14 +71,14 @@ type routedRecord struct {
 	offset  int64
 	pass    *Pass
 	missing int           // how many of its destinations do not have it
-	reached []destination // the others
+	reached []destination // the destinations that have it
 }
 
 func (r *routedRecord) reach(to destination) {
 	r.missing, r.reached = r.missing-1, append(r.reached, to)
 }
 
-// routed is the dead letters of one step that go to one destination.
+// routed holds the dead letters of one step that go to one destination.
 type routed struct {
 	to      destination
 	place   Place // of a topic
@@ -87,7 +87,7 @@ type routed struct {
 	refusal error // why it has refused a single record
 }
 
-// routingStep is the dead letters that are routed together.
+// routingStep is a batch of dead letters that are routed together.
 type routingStep struct {
 	now          int64 // their timestamp
 	records      []*routedRecord
@@ -100,7 +100,7 @@ type routingStep struct {
 // attempt instead.
 func (p *Partition) route(place Place, pr share.Producer, dead []share.DeadLetter, again bool) (more bool, err error) {
 	b := &p.mu.deadLetterWriter
-	if pr.ID != 0 || again { // the group had a topic before, whose producer must not go on with a gap
+	if pr.ID != 0 || again { // the group had a topic before, whose producer must not resume after a sequence gap
 		p.withShare(func(s *share.Partition) {
 			s.SetProducer(share.Producer{})
 			r := &b.routing
@@ -134,7 +134,8 @@ func (p *Partition) route(place Place, pr share.Producer, dead []share.DeadLette
 	return true, nil
 }
 
-// leaveOut takes from the destinations of a step the dead letters that they have, or that must wait.
+// leaveOut removes from each destination the dead letters that it already has, or all of them if the destination has
+// failed in this attempt.
 func (r *routing) leaveOut(step *routingStep) {
 	for _, one := range step.destinations {
 		one.records = slices.DeleteFunc(one.records, func(l *routedRecord) bool {
@@ -242,7 +243,7 @@ func (p *Partition) routes(place Place, dead []share.DeadLetter) (*routingStep, 
 	return step, nil
 }
 
-// passRouted sends dead letters to queues that are no topics, until one cannot be sent.
+// passRouted sends dead letters to queues that are not backed by topics. It stops at the first failure.
 func (p *Partition) passRouted(one *routed) (err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, deadLetterTimeout)
 	defer cancel()
@@ -262,9 +263,8 @@ func (p *Partition) passRouted(one *routed) (err error) {
 	return err
 }
 
-// writeRouted appends dead letters to a topic. If it refuses the batch, each half is tried, so that only
-// the records are skipped that it cannot take. Each write has its own time, because another topic may have used
-// up that of the step.
+// writeRouted appends dead letters to a topic. If the topic refuses the batch, each half is retried, so that only the
+// offending records are skipped. Each write has its own timeout, because another topic may have used up the step's.
 func (p *Partition) writeRouted(one *routed, records []*routedRecord, now int64) error {
 	out, err := record.NewBuilder(record.None, 0)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// causeNames are the causes as a queuewire.Trail has them.
+// causeNames maps causes to their names in a queuewire.Trail.
 var causeNames = map[share.Cause]string{
 	share.Rejected: "rejected", share.DeliveryLimitReached: "delivery_limit", share.Unreadable: "unreadable",
 	share.Expired: "expired", share.Overflowed: "overflow",
@@ -41,8 +41,7 @@ func (p *Partition) trail(place Place, l share.DeadLetter, h *record.Header, r *
 	return t.Encode()
 }
 
-// readTrail notes a record that is a dead letter, and has come back without a delivery. The caller
-// holds mu.
+// readTrail marks a dead letter that has cycled back to this queue without reaching a worker. The caller holds mu.
 func (p *Partition) readTrail(b *share.Read, offset int64, h *record.Header, r *record.Record) {
 	t, ok := trailOf(h, r)
 	if !ok || !t.CameRound(p.hub.topicName(p.key), p.key.Group) {

@@ -17,23 +17,23 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// In a group with deduplication, a goroutine reads the ids of new records and claims them at the
-// group's limiter, off the lock. It finishes the records that lose. For everything else in this package,
-// the log ends where the claims end (stableEnd). Such a group reads only committed records, so an
-// aborted one never wins an id.
+// In a group with deduplication, a goroutine reads the ids of new records and claims them at the group's limiter,
+// without holding mu. A record whose id another record has claimed is finished as a duplicate. The rest of this package
+// treats the log as ending at the last checked record (stableEnd). Such a group reads only committed records, so an
+// aborted record never claims an id.
 
 // claims is the progress of that goroutine. Partition.mu guards it.
 type claims struct {
 	to      int64     // the records below have claimed their ids, or need not
-	running bool      // claimAll does
+	running bool      // claimAll is running
 	asked   time.Time // when the request that is under way was sent; zero: none is
 	failure string    // why the log could not be read the last time
 }
 
-// mostClaims is how many claims one request has.
-const mostClaims = 5000
+// maxClaims limits the claims in one request.
+const maxClaims = 5000
 
-// ClaimOf returns the claim of a record of a partition. ok is false if it has no id that counts.
+// ClaimOf returns the deduplication claim of a record. ok is false if the record has no valid id.
 func (h *Hub) ClaimOf(d limiter.Dedup, at limiter.Place, key []byte, headers []record.RecordHeader, timestamp int64) (_ limiter.Claim, ok bool, err error) {
 	id, err := limiter.ReadID(headers)
 	if id == nil {
@@ -83,7 +83,7 @@ func (p *Partition) claimAll() {
 	}
 }
 
-// claimPart is one part of the log on its way through claimAll.
+// claimPart is the part of the log that claimAll is processing.
 type claimPart struct {
 	dedup      limiter.Dedup
 	from, to   int64
@@ -127,7 +127,7 @@ func (p *Partition) readClaims(part *claimPart) error {
 	if _, err := r.Records.ReadAt(part.raw, 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	for raw := part.raw; len(raw) > 0 && len(part.claims) < mostClaims; {
+	for raw := part.raw; len(raw) > 0 && len(part.claims) < maxClaims; {
 		h, err := record.ParseHeader(raw)
 		if err != nil || h.Bytes() > len(raw) {
 			return errors.Join(io.ErrUnexpectedEOF, err)
@@ -166,8 +166,8 @@ func (p *Partition) decodeClaims(part *claimPart, h *record.Header, batch []byte
 
 // sendClaims finds out which records of a part are duplicates.
 func (p *Partition) sendClaims(part *claimPart) error {
-	for some := range slices.Chunk(part.claims, mostClaims) {
-		// A repeated request may still be read after this one is answered, so it gets its own claims.
+	for some := range slices.Chunk(part.claims, maxClaims) {
+		// A retry may still read the request after this call returns, so the request gets a copy of the claims.
 		r := &limiter.Claims{Group: p.key.Group, Topic: p.key.Topic, Window: part.dedup.Window, Claims: slices.Clone(some)}
 		firsts, err := p.hub.cfg.Limiter.Claim(p.ctx, r)
 		if err != nil {
@@ -226,8 +226,8 @@ func (p *Partition) awaitClaims(ctx context.Context, below func() int64) error {
 	})
 }
 
-// ClaimAll returns when all records that are in the log have claimed their ids, and the end of the
-// duplicates among them is stored.
+// ClaimAll waits until all records in the log have claimed their ids, and the duplicates among them are stored as
+// finished.
 func (p *Partition) ClaimAll(ctx context.Context) error {
 	if err := p.await(ctx); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"github.com/fanfold/fanfold/log"
 )
 
-// FinishedSegments returns those of the segments in which the group has finished all records. It waits until
-// that is stored. An earlier leader cannot undo it, because the load has fenced its writes. It changes the list.
+// FinishedSegments filters segments in place, keeping those in which the group has finished all records. It waits until
+// that state is stored. An earlier leader cannot undo it, because loading the state has fenced that leader's writes.
 func (p *Partition) FinishedSegments(ctx context.Context, segments []log.SegmentInfo) ([]log.SegmentInfo, error) {
 	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		segments = finishedOf(s, segments)

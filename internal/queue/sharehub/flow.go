@@ -9,11 +9,11 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// mostKeysCounted bounds the cost of counting the keys that could start a job.
-const mostKeysCounted = 1000
+// maxKeysCounted bounds the cost of counting the keys that could start a job.
+const maxKeysCounted = 1000
 
-// flowMeter records the facts of a share.Flow. A period lasts from one call of takeFlow to the next.
-// A new leader starts with an empty meter, so its first period allows nothing. Partition.mu guards it.
+// flowMeter collects the measurements for a share.Flow. A period lasts from one call of takeFlow to the next. A new
+// leader starts with an empty meter, so Flow.Allowed is 0 in its first period. Partition.mu guards it.
 type flowMeter struct {
 	began            time.Time
 	ready, startable int64 // at the start of the period
@@ -94,7 +94,7 @@ func (p *Partition) takeFlow(ready, unread int64) share.Flow {
 func (p *Partition) startableKeys() int64 {
 	l := p.mu.permits
 	p.mu.share.CountRunning(l.count)
-	return p.mu.share.StartableKeys(mostKeysCounted, func(key uint64) bool { return full(l.keys[key], l.limits.Key) })
+	return p.mu.share.StartableKeys(maxKeysCounted, func(key uint64) bool { return full(l.keys[key], l.limits.Key) })
 }
 
 // obstacle returns the known reason why the partition cannot deliver its ready records, or "". A

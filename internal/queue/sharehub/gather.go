@@ -10,30 +10,32 @@ import "time"
 const (
 	// gatherFrom is how many callers make it worth waiting.
 	gatherFrom = 4
-	// mostGathering bounds the wait if writes are slow.
-	mostGathering = 5 * time.Millisecond
-	// After gatherMisses waits in vain in a row, gatherPause writes begin at once. So slow workers seldom pay for it.
+	// maxGatherWait bounds the wait if writes are slow.
+	maxGatherWait = 5 * time.Millisecond
+	// After gatherMisses useless waits in a row, the next gatherPause writes start at once, so slow workers are rarely
+	// delayed.
 	gatherMisses = 4
 	gatherPause  = 36
 )
 
 // gathering decides whether the next write of a partition waits for more callers.
 type gathering struct {
-	began  time.Time // the last write
+	began  time.Time // when the last write started
 	until  time.Time // zero: the next write does not wait
-	enough int       // so many callers end the wait
+	enough int       // the number of callers that ends the wait
 	useful int       // with fewer callers at its end, the wait was in vain
 	misses int       // such waits in a row
 	pause  int       // writes that are left of gatherPause
 }
 
-// written notes that a write has answered some callers, while others wait for the next one.
+// written plans the wait before the next write. answered callers were served by the last write, and waiting ones need
+// the next.
 func (g *gathering) written(now time.Time, answered, waiting int) {
 	switch {
 	case g.pause > 0:
 		g.pause--
 	case answered+waiting >= gatherFrom:
-		g.until = now.Add(min(2*now.Sub(g.began), mostGathering))
+		g.until = now.Add(min(2*now.Sub(g.began), maxGatherWait))
 		g.enough = waiting + answered
 		g.useful = waiting + answered*3/4
 	}

@@ -19,7 +19,7 @@ func TestWriteWaitsForTheWorkersThatWereJustAnswered(t *testing.T) {
 		{"some are back", ms, 8, 8, ms / 2, 15, 3 * ms / 2},
 		{"all are back", ms, 8, 8, ms / 2, 16, 0},
 		{"the time is over", ms, 8, 8, 2 * ms, 9, 0},
-		{"a slow disk", time.Second, 8, 8, 0, 8, mostGathering},
+		{"a slow disk", time.Second, 8, 8, 0, 8, maxGatherWait},
 	} {
 		now := time.Now()
 		g := gathering{began: now.Add(-c.write)}

@@ -5,34 +5,34 @@ import (
 	"time"
 )
 
-// The holder on the leader's node would always be the first to ask. So the leader leaves each holder that
-// has room its share of the ready records: by priority, and then equally for each consumer.
+// The holder on the leader's node would always ask first and starve the others. So the leader reserves a share of the
+// ready records for each holder with free capacity: by priority first, and then equally per consumer.
 
-// turnWithin is how long records are left for a holder that does not come.
+// turnWithin is how long records stay reserved for a holder that does not ask for them.
 const turnWithin = 100 * time.Millisecond
 
 // Demand is what a holder asks for.
 type Demand struct {
 	Most      int   // records
-	Consumers int   // that have room for them; 0: it asks once, and takes no turns
+	Consumers int   // consumers with free capacity; 0: a one-off request that takes no turns
 	Priority  int64 // of these consumers
 }
 
-// turn is a holder that has room.
+// turn is the scheduling state of a holder with free capacity.
 type turn struct {
 	Demand
-	given float64   // records for each consumer; only differences between holders count
-	since uint64    // of equal ones, the lowest goes first
-	due   time.Time // not zero: records are left for it until then
+	given float64   // records received per consumer; only differences between holders count
+	since uint64    // breaks ties: the lowest goes first
+	due   time.Time // when its reservation expires; zero: no deadline
 }
 
-// turns has the holders with room, by member.
+// turns tracks the holders with free capacity, by member name.
 type turns struct {
 	all  map[string]*turn
-	last uint64 // of since
+	last uint64 // the last value assigned to turn.since
 }
 
-// enter returns the turn of a holder. A new one goes behind those that are next.
+// enter returns the turn of a holder. A new holder is placed just behind the least served holders of its priority.
 func (ts *turns) enter(member string, d Demand) *turn {
 	own := ts.all[member]
 	if own == nil || own.Priority != d.Priority {
@@ -88,7 +88,7 @@ func (ts *turns) share(now time.Time, member string, d Demand, ready int64) int 
 	return int(min(max(n, 0), float64(d.Most)))
 }
 
-// took notes what a holder has got.
+// took records how many records a holder has received.
 func (ts *turns) took(member string, records int) {
 	own := ts.all[member]
 	if own == nil || records == 0 {
@@ -101,8 +101,8 @@ func (ts *turns) took(member string, records int) {
 	}
 }
 
-// drained notes that no record is left for anybody. A holder that has no reason to come must not lose its turn:
-// it would come back as one of the next, and get more than its share.
+// drained clears all reservation deadlines when no records are ready. A holder with nothing to fetch must keep its
+// turn, because it would otherwise re-enter near the front and get more than its share.
 func (ts *turns) drained() {
 	for _, t := range ts.all {
 		t.due = time.Time{}
@@ -120,7 +120,7 @@ func (p *Partition) ShareOf(member string, d Demand) int {
 	return p.mu.turns.share(p.hub.now(), member, d, p.counts().Ready)
 }
 
-// Took says how many records a holder has got of its share.
+// Took records how many records of its share a holder has received.
 func (p *Partition) Took(member string, records int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,11 +10,13 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// A holder is a lease that takes again and again, for the consumers of a gateway (lease.Holder).
+// A holder is a long-lived lease that takes jobs repeatedly for the consumers of a gateway (lease.Holder).
 
-// SettleHeld applies acknowledgements of one verdict each to the records whose locks the member has. An Ack also counts
-// late (share.Terms). Call StoreLease to have that stored. lost has the offsets that were to be renewed, and are not
-// the member's. renews is false if the group allows no renewals; they are left out then.
+// SettleHeld applies acknowledgements, each with a single verdict, to the records that the member has locked. A late
+// Ack is accepted too (share.Terms). Call StoreLease to store the result.
+//
+// lost lists the offsets that could not be renewed because the member no longer holds them. renews is false if the
+// group does not allow renewals, in which case they are skipped.
 func (p *Partition) SettleHeld(ctx context.Context, member string, acks []share.Acknowledgement) (lost []int64, renews bool, err error) {
 	if err := p.await(ctx); err != nil {
 		return nil, false, err
@@ -68,11 +70,11 @@ func (p *Partition) Ready() int64 {
 	return p.counts().Ready
 }
 
-// holderComesWithin is how long a queue stays above its length for a holder that has room.
-const holderComesWithin = 250 * time.Millisecond
+// holderGrace is how long a queue may exceed its length limit while it waits for a holder with free capacity.
+const holderGrace = 250 * time.Millisecond
 
-// HolderHasRoom says whether a holder would have taken more. Such a holder counts like a fetch that
-// waits: a queue that drops its oldest records first lets it take them.
+// HolderHasRoom records whether a holder could have taken more records. Such a holder is treated like a waiting fetch:
+// it gets a chance to take the oldest records before a full queue drops them.
 func (p *Partition) HolderHasRoom(room bool) {
 	p.mu.Lock()
 	if !p.mu.config.Length.DropOldest {
@@ -87,10 +89,10 @@ func (p *Partition) HolderHasRoom(room bool) {
 	}
 }
 
-// awaitsHolder reports whether records beyond the length are left for a holder. The caller holds mu.
+// awaitsHolder reports whether records beyond the length limit are being kept for a holder. The caller holds mu.
 func (p *Partition) awaitsHolder() bool {
 	if p.mu.holderWaits && p.mu.holderTimer == nil && p.counts().Ready > 0 {
-		p.mu.holderTimer = time.AfterFunc(holderComesWithin, func() { p.HolderHasRoom(false) })
+		p.mu.holderTimer = time.AfterFunc(holderGrace, func() { p.HolderHasRoom(false) })
 	}
 	return p.mu.holderWaits
 }

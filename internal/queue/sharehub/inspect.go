@@ -29,16 +29,16 @@ func (h *Hub) inspect(ctx context.Context, l Log, first, last int64, visit func(
 	return ctx.Err()
 }
 
-// Sources are the queues from which some dead letters say that they come.
+// Sources lists the source queues that the headers of some dead letters name.
 type Sources struct {
 	Queues []queuewire.Queue `json:"queues"`
 	Any    bool              `json:"any"` // there may be others: some records are not written yet, or the list would be too long
 }
 
-// mostSourceBytes limits the names in Sources, because any client can write these headers.
-const mostSourceBytes = 16 << 10
+// maxSourceBytes limits the names in Sources, because any client can write these headers.
+const maxSourceBytes = 16 << 10
 
-// DeadLetterSources reads the records of a log from first to last.
+// DeadLetterSources returns the source queues of the dead letters at the offsets from first to last.
 func (h *Hub) DeadLetterSources(ctx context.Context, l Log, first, last int64) (s Sources, _ error) {
 	if last >= l.HighWatermark() {
 		return Sources{Any: true}, nil
@@ -61,7 +61,7 @@ func (h *Hub) DeadLetterSources(ctx context.Context, l Log, first, last int64) (
 			return true
 		}
 		size += len(q.Topic) + len(q.Group)
-		if s.Any = size > mostSourceBytes; !s.Any {
+		if s.Any = size > maxSourceBytes; !s.Any {
 			s.Queues = append(s.Queues, q)
 		}
 		return !s.Any
@@ -79,7 +79,7 @@ func (h *Hub) HasRecords(ctx context.Context, l Log, first, last int64) (bool, e
 	return has, err
 }
 
-// Tick is a record with the header of a schedule. Any client can write that, or pass it on.
+// Tick is a record with a schedule header. Any client can set or forward that header, so it proves nothing by itself.
 type Tick struct {
 	Offset   int64
 	Schedule string
@@ -87,7 +87,7 @@ type Tick struct {
 	Redriven bool // it is a copy that a redrive has published
 }
 
-// FindTicks calls found with each such record from first to last.
+// FindTicks calls found for each Tick at the offsets from first to last.
 func (h *Hub) FindTicks(ctx context.Context, l Log, first, last int64, found func(Tick)) error {
 	offset := max(first, l.LogStartOffset())
 	return h.inspect(ctx, l, offset, last, func(r *sourceRecord) (more bool) {

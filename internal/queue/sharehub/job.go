@@ -12,17 +12,18 @@ import (
 	"github.com/fanfold/fanfold/protocol"
 )
 
-// JobChange is what to do with a job that waits.
+// JobChange describes a change to a single job.
 type JobChange struct {
-	Action queuewire.JobAction // one that is not known sets its time
+	Action queuewire.JobAction // an unknown action reschedules the job
 	At     time.Time           // zero: after Delay
 	Delay  time.Duration
 	// CheckDelay returns why the job cannot wait for so long after it was published, or nil.
 	CheckDelay func(time.Duration) error
 }
 
-// Jobs returns the states of records, when these are stored, and the history of a single record. It does not wait until earlier records are read. The error is
-// OFFSET_OUT_OF_RANGE if one has not been published.
+// Jobs returns the states of the records at offsets, with the history if there is only one. It reports a record as
+// finished only once that is stored. It does not wait until earlier records are read. The error is OFFSET_OUT_OF_RANGE
+// if a record has not been published.
 func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobState, error) {
 	delays, err := p.ownDelays(offsets)
 	if err != nil {
@@ -113,7 +114,7 @@ func (p *Partition) hold(ctx context.Context, offset int64, begin bool) (state q
 	return state, changed, err
 }
 
-// ownDelay is what a record says about its first delivery.
+// ownDelay is the delay that a record's own headers request.
 type ownDelay struct {
 	at        time.Time // zero: at once
 	published time.Time // zero: not known
@@ -135,7 +136,7 @@ func (p *Partition) ownDelays(offsets []int64) ([]ownDelay, error) {
 		found := source.ahead != nil && source.head.RecordOffset(source.ahead) == offset
 		if delays[i].missing = !found && r.unreadable == nil || found && source.head.IsControl(); found {
 			delays[i].published = p.hub.onClock(time.UnixMilli(r.timestamp))
-			delays[i].at, _ = deliveryTime(r.Headers, delays[i].published) // as in readDelay, a wrong one does not count
+			delays[i].at, _ = deliveryTime(r.Headers, delays[i].published) // as in readDelay, an invalid delay is ignored
 		}
 	}
 	return delays, nil

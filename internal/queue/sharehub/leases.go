@@ -39,7 +39,7 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 		if err == nil {
 			taken, err = p.take(p.hub.now(), &f)
 		}
-		if f.Holder && len(taken.Deliveries) > 0 { // in one write with what it has settled
+		if f.Holder && len(taken.Deliveries) > 0 { // store the locks in the same write as the holder's settlements
 			p.mu.share.StoreLocks(p.hub.now(), f.Member, func(error) {})
 		}
 		further = p.mu.further && err == nil
@@ -101,7 +101,8 @@ func (p *Partition) ReturnLease(ctx context.Context, member string) error {
 	})
 }
 
-// EndWaits makes the records ready that are snoozed or wait for a retry, and with cutOff also those that are cut off.
+// EndWaits makes snoozed records and those in retry backoff ready. With cutOff, it also unlocks records whose push
+// requests were cut off.
 func (p *Partition) EndWaits(ctx context.Context, cutOff bool) error {
 	return p.changeDurably(ctx, func(s *share.Partition, _ any) (done bool) {
 		if cutOff {
@@ -112,9 +113,11 @@ func (p *Partition) EndWaits(ctx context.Context, cutOff bool) error {
 	})
 }
 
-// Settle applies one verdict to those of the records that the member holds, and
-// returns its standing for each, when that is stored. offsets must ascend. fingerprints is nil, or has
-// for each the Fingerprint of the record that a late member means, or 0. reports is empty, or has the Options.Result of each.
+// Settle applies one verdict to those of the records that the member holds. Once that is stored, it returns the
+// member's standing for each record. offsets must be ascending.
+//
+// fingerprints and reports are optional, and parallel to offsets. A non-zero fingerprint identifies the record that a
+// late verdict is meant for (see Fingerprint). A report becomes that record's Options.Result.
 func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, fingerprints []uint64, t share.Verdict, o share.Options, terms share.Terms,
 	reports ...*queuewire.ResultReport,
 ) (standings []share.Standing, err error) {
@@ -124,7 +127,7 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 		now, types := p.hub.now(), []share.Verdict{t}
 		terms.Late = terms.Late && (!t.Extends() || !p.mu.config.NoRenewal)
 		var others map[int64]bool
-		if others, refused = p.otherRecords(now, member, offsets, fingerprints); refused != nil {
+		if others, refused = p.mismatchedRecords(now, member, offsets, fingerprints); refused != nil {
 			return true
 		}
 		if p.mayLinger(terms.NextTake) {
@@ -182,9 +185,9 @@ func Fingerprint(timestamp int64, key, value []byte, headers []record.RecordHead
 	return max(sum, 1)
 }
 
-// otherRecords returns the offsets whose records do not have the fingerprints. It reads only those that are
-// neither finished in order nor held by the member. The caller holds mu.
-func (p *Partition) otherRecords(now time.Time, member string, offsets []int64, fingerprints []uint64) (others map[int64]bool, _ error) {
+// mismatchedRecords returns the offsets whose records do not match their fingerprints. It skips records outside the
+// tracked range, and those that the member holds. The caller holds mu.
+func (p *Partition) mismatchedRecords(now time.Time, member string, offsets []int64, fingerprints []uint64) (others map[int64]bool, _ error) {
 	var source recordReader
 	defer source.close()
 	for i, want := range fingerprints {
@@ -226,8 +229,8 @@ func (p *Partition) LeaseAgain(ctx context.Context, member string, lock time.Dur
 	return err
 }
 
-// AwaitDeadLetters waits while dead letters are being written, but not beyond end. It reports whether
-// there were some, and they are written now.
+// AwaitDeadLetters waits for pending dead letters to be written, at most until end. It returns true if some were
+// pending and all are now written.
 func (p *Partition) AwaitDeadLetters(ctx context.Context, end time.Time) (written bool) {
 	for waited := false; ; waited = true {
 		p.mu.Lock()
@@ -247,9 +250,9 @@ func (p *Partition) AllLocked() bool {
 	return p.mu.share != nil && p.mu.share.Count(share.Acquired) >= int64(p.mu.config.MaxAcquired)
 }
 
-// Clear gives up all records, also those that members have, and frees their ids.
+// Clear discards all records, including locked ones, and frees their deduplication ids.
 func (p *Partition) Clear(ctx context.Context) error {
-	if err := p.ClaimAll(ctx); err != nil { // otherwise they could win their ids afterwards
+	if err := p.ClaimAll(ctx); err != nil { // otherwise they could claim their ids afterwards
 		return err
 	}
 	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {

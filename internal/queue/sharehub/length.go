@@ -19,7 +19,8 @@ import (
 // their batches may be larger than the whole limit. So theirs are refused only if the queue is full.
 type Splitter interface{ SplitsBatches() }
 
-// A Redriver is a partition.ProduceSink whose batch may be a redrive's copies. A queue that drops its oldest jobs refuses only these.
+// A Redriver is a partition.ProduceSink whose batch may hold copies published by a redrive. These are the only batches
+// that a full drop-oldest queue refuses.
 type Redriver interface{ Redrives() bool }
 
 // admission refuses batches while a share partition is full (partition.Admission). It runs on the
@@ -32,10 +33,10 @@ type admission struct {
 
 	mu struct {
 		sync.Mutex
-		limit   share.Length
-		waiting amount // below end
-		end     int64  // of the share partition
-		flying  amount // admitted, and not committed yet
+		limit    share.Length
+		waiting  amount // below end
+		end      int64  // of the share partition
+		inFlight amount // admitted, and not committed yet
 
 		committed   int64         // the end of the last batch that was admitted and is committed
 		unread      []unreadBatch // committed batches above end, if bytes are counted
@@ -48,8 +49,9 @@ type amount struct{ records, bytes int64 }
 
 type unreadBatch struct{ end, bytes int64 }
 
-// mostUnread is how many unread batches are told apart. An open transaction may hold up many more.
-const mostUnread = 1024
+// maxUnread is how many unread batches are tracked individually. Further ones, which can pile up behind an open
+// transaction, are merged into the last entry.
+const maxUnread = 1024
 
 // Admit counts a batch, or refuses it.
 func (a *admission) Admit(h *record.Header, batch []byte, from partition.ProduceSink) (done func(end int64), err error) {
@@ -76,9 +78,9 @@ func (a *admission) Admit(h *record.Header, batch []byte, from partition.Produce
 			"publish again when its workers have caught up, or raise its limit with --max-length of: fanfold queue create; "+
 			"the limit may be that of any group of the topic, and the metric fanfold_share_refused_total says of which", why)
 	}
-	a.mu.flying.records += adds.records
-	a.mu.flying.bytes += adds.bytes
-	return func(end int64) { a.landed(adds, end) }, nil
+	a.mu.inFlight.records += adds.records
+	a.mu.inFlight.bytes += adds.bytes
+	return func(end int64) { a.batchDone(adds, end) }, nil
 }
 
 // valueBytes returns the size of a batch's values. A compressed batch counts with its own size until
@@ -94,19 +96,19 @@ func valueBytes(h *record.Header, batch []byte) (bytes int64) {
 	return bytes
 }
 
-// refuses is lacks for a batch. The caller holds a.mu.
+// refuses returns why a batch must be refused, or "". The caller holds a.mu.
 func (a *admission) refuses(more amount, from partition.ProduceSink) string {
 	if r, ok := from.(Redriver); a.mu.limit.DropOldest && (!ok || !r.Redrives()) {
 		return ""
 	}
-	return a.lacks(more)
+	return a.exceededLimit(more)
 }
 
-// lacks says which limit leaves no room for more, or nothing. The caller holds a.mu.
-func (a *admission) lacks(more amount) string {
+// exceededLimit describes the limit that adding more would exceed, or returns "". The caller holds a.mu.
+func (a *admission) exceededLimit(more amount) string {
 	m := &a.mu
-	records := m.waiting.records + m.flying.records + max(0, max(m.committed, a.log.HighWatermark())-m.end)
-	bytes := m.waiting.bytes + m.flying.bytes + m.unreadBytes
+	records := m.waiting.records + m.inFlight.records + max(0, max(m.committed, a.log.HighWatermark())-m.end)
+	bytes := m.waiting.bytes + m.inFlight.bytes + m.unreadBytes
 	switch {
 	case records+more.records > m.limit.Records:
 		return fmt.Sprintf("the partition has %s waiting, and may have %d", units.Plural(records, "job"), m.limit.Records)
@@ -116,18 +118,18 @@ func (a *admission) lacks(more amount) string {
 	return ""
 }
 
-// landed takes note of a batch that is committed, or with a negative end of one that is not appended.
-func (a *admission) landed(batch amount, end int64) {
+// batchDone records that an admitted batch was committed or, if end is negative, that it was not appended.
+func (a *admission) batchDone(batch amount, end int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	m := &a.mu
-	m.flying.records -= batch.records
-	m.flying.bytes -= batch.bytes
+	m.inFlight.records -= batch.records
+	m.inFlight.bytes -= batch.bytes
 	if m.committed = max(m.committed, end); end < 0 || batch.bytes == 0 {
 		return
 	}
 	m.unreadBytes += batch.bytes
-	if n := len(m.unread); n == mostUnread {
+	if n := len(m.unread); n == maxUnread {
 		m.unread[n-1] = unreadBatch{end, m.unread[n-1].bytes + batch.bytes}
 	} else {
 		m.unread = append(m.unread, unreadBatch{end, batch.bytes})
@@ -181,7 +183,7 @@ func (p *Partition) endAdmission() {
 	}
 }
 
-// whyFull says why so many more jobs have no room, or nothing. The caller holds mu.
+// whyFull returns why the queue cannot accept that many more jobs, or "". The caller holds mu.
 func (p *Partition) whyFull(jobs int64) string {
 	a := p.mu.admission
 	if a == nil {
@@ -190,5 +192,5 @@ func (p *Partition) whyFull(jobs int64) string {
 	a.follow(p.mu.config.Length, p.mu.share)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.lacks(amount{jobs, jobs})
+	return a.exceededLimit(amount{jobs, jobs})
 }

@@ -12,20 +12,21 @@ import (
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 
-// In a group with limits, a job is delivered only with permits of the group's limiter (package
-// limiter). A fetch that finds a job and no permit notes what it wants, and waits. permits_ask.go
-// gets the permits, off the lock and for many fetches and keys at a time.
+// In a group with limits, a job is delivered only with permits from the group's limiter (package limiter). A fetch that
+// finds a job but no permit records its demand and waits. permits_ask.go requests the permits without holding mu, for
+// many fetches and keys at a time.
 //
-// Jobs pass those of a key only once that key is known to be at its limit. It is then held. A fetch never passes a
-// key just because the limiter has yet to respond: the permit might lapse before the next fetch, again and again.
+// Other jobs overtake those of a key only once the key is known to be at its limit. Such a key is called held. A fetch
+// never skips a key just because the limiter has yet to respond: the permit might expire before each following fetch,
+// which would starve the key.
 
-// Limiter decides for all partitions of a group. Its methods try until ctx ends.
+// Limiter enforces limits and deduplication across all partitions of a group. Its methods retry until ctx ends.
 type Limiter interface {
 	Ask(ctx context.Context, r *limiter.Request) ([]limiter.Grant, error)
 	Claim(ctx context.Context, c *limiter.Claims) ([]limiter.Place, error)
 }
 
-// permit is what a partition may do with one key, or with the whole queue.
+// permit tracks a partition's grant and usage for one key, or for the whole queue.
 type permit struct {
 	slots, starts int64 // see limiter.Grant
 	running       int64
@@ -53,7 +54,7 @@ type permits struct {
 	refused *sorted.TreeField[refusal]
 	wanted  int      // keys that wait for an answer
 	ahead   int      // how many keys are worth asking for at a time
-	resume  []uint64 // held keys that resumeKeys lets go on
+	resume  []uint64 // held keys for resumeKeys to resume
 
 	size   int                             // of the last fetch; a watch asks for as many permits, because it leads to a fetch
 	demand int64                           // of the fetch that is being served
@@ -69,11 +70,11 @@ type permits struct {
 
 	number  int64     // of the last request
 	asked   time.Time // when it was sent
-	asking  bool      // it has no answer yet
-	due     bool      // the next one is to be sent at once
-	short   bool      // the next one asks for more slots, because a fetch has had too few
-	changed bool      // the next one is to be sent after reportEvery
-	locked  int64     // how many jobs ran by the last one
+	asking  bool      // that request is in flight
+	due     bool      // send the next request at once
+	short   bool      // the next request asks for more slots, because a fetch has had too few
+	changed bool      // send the next request after reportEvery
+	locked  int64     // how many jobs were running at the last request
 	stored  bool      // all locks were stored for the next leader
 }
 
@@ -82,8 +83,8 @@ type refusal struct {
 	key   uint64
 }
 
-// mostKeysAsked is how many keys are asked for at a time.
-const mostKeysAsked = 1000
+// maxKeysAsked is how many keys are asked for at a time.
+const maxKeysAsked = 1000
 
 // configureLimits applies the group's limits. What was granted under other limits no longer counts.
 // The caller holds mu.
@@ -167,9 +168,9 @@ func (l *permits) start(k *permit, limit limiter.Limit, n int64) {
 	k.used, l.changed, l.stored, l.promised = l.now, true, false, time.Time{}
 }
 
-// permitted returns how many jobs a fetch for most jobs may get by the queue's limits. If the next job
-// has no permits, that is 0, and they will be asked for. Those of the queue and of keys are asked for
-// together. Otherwise partitions could take them from each other for ever. The caller holds mu.
+// permitted returns how many jobs the queue's limits allow for a fetch that wants up to most. If the next job has no
+// permits, it returns 0 and schedules a request. Queue and key permits are requested together, because partitions could
+// otherwise keep taking them from each other. The caller holds mu.
 func (p *Partition) permitted(now time.Time, most int64) int64 {
 	l, s := p.mu.permits, p.mu.share
 	l.now, l.queue.running = now, s.Running()
@@ -186,7 +187,8 @@ func (p *Partition) permitted(now time.Time, most int64) int64 {
 	if some && l.limits.Key.On() && (n > 0 || !l.asking) && p.awaitsKeys(most) {
 		n = 0
 	}
-	// Each finished job frees a slot, so no fetch may ever have to wait and ask, and all of them would stay short.
+	// Request more slots if they would cut this fetch short. Each finished job frees a slot, so fetches might otherwise
+	// never block and trigger a request.
 	if some && n > 0 && l.queue.slots < min(l.queue.running+min(most, l.demand), l.limits.Queue.Concurrency) {
 		l.short = true
 		l.due = true
@@ -200,13 +202,13 @@ func (p *Partition) permitted(now time.Time, most int64) int64 {
 	return n
 }
 
-// awaitsKeys asks for the permits of the keys whose turns come next, and reports whether a fetch for most jobs has to wait
-// for them. It waits for all keys that it may get to, so that it is full. But right after a response it waits only for the
-// first one, because other keys may keep arriving. The caller holds mu.
+// awaitsKeys requests permits for the next keys in turn, and reports whether a fetch of up to most jobs must wait for
+// them. To fill the fetch, it waits for every key that the fetch could reach. Right after a response it waits only for
+// the first key, because new keys may keep arriving. The caller holds mu.
 func (p *Partition) awaitsKeys(most int64) (waits bool) {
 	l, s := p.mu.permits, p.mu.share
 	s.CountRunning(l.count)
-	looks := int(min(most, mostKeysAsked))
+	looks := int(min(most, maxKeysAsked))
 	needs := looks
 	if l.now.Sub(l.answered) < takeWithin {
 		needs = 1
@@ -225,7 +227,7 @@ func (p *Partition) awaitsKeys(most int64) (waits bool) {
 		default:
 			waits = waits || keys < needs
 			if l.wantKey(key) { // the request may as well serve the next fetches
-				looks = min(max(looks, int(l.demand), l.ahead), mostKeysAsked)
+				looks = min(max(looks, int(l.demand), l.ahead), maxKeysAsked)
 			}
 		}
 		if keys++; keys >= looks {
@@ -258,14 +260,14 @@ func (l *permits) wantKey(key uint64) (added bool) {
 // admit is share.Limits.Admit. It uses the permits of the jobs that it lets start. The caller holds mu.
 func (p *Partition) admit(key uint64, n int64) int64 {
 	if key == 0 {
-		return n // jobs without a key have no limit of a key
+		return n // jobs without a key are exempt from per-key limits
 	}
 	l := p.mu.permits
 	p.mu.share.CountRunning(l.count)
 	k := l.keys[key]
 	if n = min(n, l.spare(k, l.limits.Key)); n > 0 {
 		l.start(k, l.limits.Key, n)
-		l.ahead = min(l.ahead+1, mostKeysAsked)
+		l.ahead = min(l.ahead+1, maxKeysAsked)
 		return n
 	}
 	if full(k, l.limits.Key) {
@@ -278,8 +280,8 @@ func (p *Partition) admit(key uint64, n int64) int64 {
 	return -1
 }
 
-// limitFetch lowers the limits of a fetch to what the permits allow, and reports whether that is a job
-// or more. The caller holds mu.
+// limitFetch lowers the limits of a fetch to what the permits allow, and reports whether they allow at least one job.
+// The caller holds mu.
 func (p *Partition) limitFetch(now time.Time, limits *share.Limits) bool {
 	l := p.mu.permits
 	if l == nil || !l.limits.On() {
@@ -316,9 +318,9 @@ func (p *Partition) delivered(f *Fetch, deliveries []share.Delivery) (at time.Ti
 	return at
 }
 
-// fitting returns how many jobs a lease may acquire, beginning with the batches of k. Compressed jobs may turn out not to
-// fit into the response. They go back, but have used up their part of a rate. So under a rate, their size is taken to be
-// that of the previous jobs, and large at first. The caller holds mu.
+// fitting estimates how many jobs fit into a lease's response, starting with the batches of k. Compressed jobs that
+// turn out not to fit are released, but have already counted against the rate limit. So under a rate limit, they are
+// assumed to be as large as the previous jobs, or fewBytes at first. The caller holds mu.
 func (p *Partition) fitting(f *Fetch, k *logScan) int64 {
 	limits := &p.mu.config.Limits
 	if !f.lease || !k.compressed || limits.Queue.Rate == 0 && limits.Key.Rate == 0 {
@@ -330,12 +332,12 @@ func (p *Partition) fitting(f *Fetch, k *logScan) int64 {
 // NoteJobBytes records the average size of the jobs in a response.
 func (p *Partition) NoteJobBytes(bytes int) { p.jobBytes.Store(int64(bytes)) }
 
-// onTime is how long jobs may always take from the partition to the answer.
+// onTime is the delay between acquiring and sending jobs that TooLate always tolerates.
 const onTime = 100 * time.Millisecond
 
-// TooLate is called just before jobs are sent to their worker. It reports whether they have been held
-// up, as by a failover of the state's partition, so that they could start together with those of the
-// rate's next window. The caller then returns them. If all answers are that slow, none is too late.
+// TooLate is called just before jobs are sent to their worker. It reports whether they were delayed so long, for
+// example by a failover of the state partition, that they could start together with the jobs of the next rate window.
+// The caller then releases them. If responses are consistently slow it returns false, so that the queue makes progress.
 func (p *Partition) TooLate(taken *Taken) bool {
 	if taken.at.IsZero() {
 		return false
@@ -362,8 +364,9 @@ func (p *Partition) TooLate(taken *Taken) bool {
 	return late
 }
 
-// keepStarts lets jobs that go back unsent keep their starts, for each rate whose margin has not passed. Otherwise a
-// moment's delay for a rate per second would cost their keys a rate per day. The caller holds mu.
+// keepStarts refunds the rate permits of jobs that are released unsent, for each rate limit whose margin has not
+// passed. Otherwise a brief delay under a per-second limit would also waste permits of a per-day limit. The caller
+// holds mu.
 func (p *Partition) keepStarts(deliveries []share.Delivery, age time.Duration) {
 	l, now := p.mu.permits, p.hub.now()
 	keep := func(key uint64) {
@@ -384,8 +387,7 @@ func (p *Partition) keepStarts(deliveries []share.Delivery, age time.Duration) {
 	}
 }
 
-// resumeKeys lets the keys go on whose jobs have ended, or whose time to ask again has come. The caller
-// holds mu.
+// resumeKeys resumes the held keys whose jobs have ended or whose retry time has come. The caller holds mu.
 func (p *Partition) resumeKeys(l *permits) {
 	s := p.mu.share
 	l.now = p.hub.now()
@@ -413,16 +415,16 @@ func (p *Partition) resumeKeys(l *permits) {
 func (p *Partition) retryKey(key uint64) {
 	l, s := p.mu.permits, p.mu.share
 	inDemand := l.now.Sub(l.fetched) < undecidedWait
-	if inDemand && s.KeyHeld(key) && l.wanted < mostKeysAsked && !full(l.keys[key], l.limits.Key) {
+	if inDemand && s.KeyHeld(key) && l.wanted < maxKeysAsked && !full(l.keys[key], l.limits.Key) {
 		l.wantKey(key)
 	} else {
 		s.ResumeKey(key)
 	}
 }
 
-// stillRefused is how long after its time a refusal is shown. The next one follows in that time if a
-// worker still waits.
-const stillRefused = 250 * time.Millisecond
+// refusalShownFor is how long a refusal is still reported after it expires. If a worker is still waiting, the next
+// refusal arrives within that time.
+const refusalShownFor = 250 * time.Millisecond
 
 // queueLimited reports whether all ready jobs wait for a limit of the queue. The caller holds mu.
 func (p *Partition) queueLimited() bool {
@@ -431,7 +433,7 @@ func (p *Partition) queueLimited() bool {
 		return false
 	}
 	most := l.limits.Queue.Concurrency
-	return most > 0 && p.mu.share.Running() >= most || p.hub.now().Before(l.retry.Add(stillRefused))
+	return most > 0 && p.mu.share.Running() >= most || p.hub.now().Before(l.retry.Add(refusalShownFor))
 }
 
 // limited returns how many of the ready jobs wait for a limit. It knows of a limit only since a worker
@@ -464,7 +466,7 @@ func (p *Partition) markLimited(runs []queuewire.Run, most int) (marked []queuew
 			r.Last, r.Reason = end, other
 			switch key, last, known := s.KeyAt(r.First); {
 			case r.State != queuewire.Ready:
-			case queue && p.mu.permits.byRate && p.hub.now().Before(p.mu.permits.retry.Add(stillRefused)):
+			case queue && p.mu.permits.byRate && p.hub.now().Before(p.mu.permits.retry.Add(refusalShownFor)):
 				r.Reason = "it waits for the rate limit of the queue"
 			case queue:
 				r.Reason = "it waits for the concurrency limit of the queue"

@@ -21,7 +21,7 @@ const (
 	// longestLinger bounds limiter.Request.Linger, so that a crash does not stop a queue with a long
 	// lock duration for hours.
 	longestLinger = 30 * time.Second
-	// undecidedWait is how long a take that does not wait for jobs waits for the limiter.
+	// undecidedWait is how long a take waits for the limiter, even if it is not a long poll.
 	undecidedWait = time.Second
 )
 
@@ -72,8 +72,8 @@ func (l *permits) nextReport() time.Time {
 	return l.promised
 }
 
-// report adds a key to a request, unless there is nothing to say. Permits that are not in use are
-// given back.
+// report adds a key's usage and demand to a request, and gives back unused permits. It returns false if the key no
+// longer needs to be tracked.
 func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool) {
 	limit := l.limits.Of(key)
 	if !limit.On() {
@@ -107,7 +107,7 @@ func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool)
 	return true
 }
 
-// granted takes the limiter's answer.
+// granted applies the limiter's response.
 func (p *Partition) granted(r *limiter.Request, grants []limiter.Grant, err error) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -146,10 +146,10 @@ func (p *Partition) granted(r *limiter.Request, grants []limiter.Grant, err erro
 			p.mu.flow.addAnswer(u.Key, g)
 		}
 	}
-	l.queue.want = 0 // the fetches that still wait say so again
+	l.queue.want = 0 // fetches that are still waiting set it again
 }
 
-// endWait takes the answer for a key that a fetch waits for. The caller holds mu.
+// endWait applies the grant for a key that a fetch is waiting for. The caller holds mu.
 func (p *Partition) endWait(key uint64, k *permit, g limiter.Grant) {
 	l, s := p.mu.permits, p.mu.share
 	k.want = 0
@@ -166,7 +166,7 @@ func (p *Partition) endWait(key uint64, k *permit, g limiter.Grant) {
 		return
 	}
 	if !s.KeyHeld(key) {
-		l.ahead = min(l.ahead+2, mostKeysAsked) // many more keys may be at their limits
+		l.ahead = min(l.ahead+2, maxKeysAsked) // many more keys may be at their limits
 	}
 	s.HoldKey(key)
 	sorted.Tree(l.refused).Set(refusal{l.now.Sub(l.began) + g.Wait, key})

@@ -2,9 +2,9 @@ package sharehub
 
 import "slices"
 
-// recentPlaces has the parts of the log that were read before the one in Partition.mu.places, the
-// newest last. A group that follows the log reads at its end and delivers from all over it. Looking a
-// batch up in the log's index each time would cost more than the rest of a delivery.
+// recentPlaces caches the parts of the log that were read before the one in Partition.mu.places, newest last. A group
+// that follows the log reads at the end of the log, but delivers from anywhere in it. Looking up each batch in the
+// log's index would cost more than the rest of a delivery.
 type recentPlaces struct {
 	parts   []places
 	batches int
@@ -12,18 +12,18 @@ type recentPlaces struct {
 
 // Bounds of recentPlaces, which then takes about 1.3 MB.
 const (
-	mostRecentParts   = 128
-	mostRecentBatches = 32_000
+	maxRecentParts   = 128
+	maxRecentBatches = 32_000
 )
 
-// partBytes takes the place of fewBytes in such a group.
+// partBytes replaces fewBytes in a group that follows the log.
 const partBytes = 128 << 10
 
 func (s *places) has(offset int64) bool {
 	return len(s.batches) > 0 && s.from <= offset && offset <= s.batches[len(s.batches)-1].last
 }
 
-// recall makes current the newest part that has an offset. It reports whether there is one.
+// recall reports whether a cached part contains offset, and if so moves that part into current.
 func (r *recentPlaces) recall(current *places, offset int64) bool {
 	if current.has(offset) {
 		return true
@@ -40,15 +40,15 @@ func (r *recentPlaces) recall(current *places, offset int64) bool {
 	return false
 }
 
-// keep adds current, and leaves it empty. It forgets the oldest parts if they are too many, or if they
-// end below the offset start.
+// keep moves current into the cache. It evicts the oldest parts while the cache is too large, or while they end below
+// the offset start.
 func (r *recentPlaces) keep(current *places, start int64) {
 	if len(current.batches) > 0 {
 		r.parts, r.batches = append(r.parts, *current), r.batches+len(current.batches)
 	}
 	for *current = (places{}); len(r.parts) > 0; r.remove(0) {
 		oldest := r.parts[0].batches
-		if len(r.parts) <= mostRecentParts && r.batches <= mostRecentBatches && oldest[len(oldest)-1].last >= start {
+		if len(r.parts) <= maxRecentParts && r.batches <= maxRecentBatches && oldest[len(oldest)-1].last >= start {
 			return
 		}
 	}

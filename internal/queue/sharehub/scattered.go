@@ -32,8 +32,8 @@ type scatteredBatch struct {
 	records     log.Range
 }
 
-// mostScatteredBytes ends the search for further batches, because a take holds the partition's lock meanwhile.
-const mostScatteredBytes = 4 << 20
+// maxScatteredBytes ends the search for further batches, because a take holds the partition's lock meanwhile.
+const maxScatteredBytes = 4 << 20
 
 // begin prepares for a take whose first part of the log is described by k.
 func (s *scattered) begin(p *Partition, f *Fetch, k *logScan) {
@@ -43,7 +43,7 @@ func (s *scattered) begin(p *Partition, f *Fetch, k *logScan) {
 		s.readOn = s.readUnseen
 	}
 	s.reading = &k.reading
-	s.room = min(f.MaxBytes, mostScatteredBytes) - k.bytes()
+	s.room = min(f.MaxBytes, maxScatteredBytes) - k.bytes()
 	s.span = f.Limits.MaxRecords
 	s.cost = 0
 	s.toClient = !f.lease

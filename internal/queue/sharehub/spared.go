@@ -5,13 +5,13 @@ import (
 	"github.com/fanfold/fanfold/log"
 )
 
-// Spared says how much a queue's oldest unfinished job in a partition keeps on disk.
+// Spared describes the disk space that retention cannot free because of a partition's oldest unfinished job.
 type Spared struct {
 	Offset int64 // of the job
 	Bytes  int64 // of the finished records after it, which the topic would have deleted otherwise
 }
 
-// fewSpared is how many spared bytes are not worth a report. Every busy queue finishes some jobs out of order.
+// fewSpared is the size below which spared bytes are not reported. Every busy queue finishes some jobs out of order.
 const fewSpared = 1 << 20
 
 // spared estimates Spared.Bytes from the sizes of segments, as if all their records were equally large. It is 0 if
@@ -46,7 +46,7 @@ func sparedBytes(s *share.Partition, segments []log.SegmentInfo) int64 {
 	return bytes
 }
 
-// bytesOf returns the bytes of some records out of all.
+// bytesOf scales bytes by the fraction some/all.
 func bytesOf(bytes, some, all int64) int64 {
 	return int64(float64(bytes) * float64(some) / float64(all))
 }

@@ -19,7 +19,7 @@ import (
 // downloadWait limits how long a call waits for one download.
 const downloadWait = 20 * time.Second
 
-// reachWait is the same for an operator's call, which has less time.
+// reachWait replaces downloadWait in an operator's call, which has a shorter timeout.
 const reachWait = 8 * time.Second
 
 func downloadOf(err error) *partition.DownloadError {
@@ -51,14 +51,14 @@ func readWaiting(l Log, req partition.FetchRequest, giveUp <-chan struct{}) part
 	}
 }
 
-// isRemote reports whether a read at an offset would go to the store.
+// isRemote reports whether a read at an offset would go to the object store.
 func isRemote(l Log, offset int64) bool {
 	p, ok := l.(*partition.Partition)
 	return ok && offset < p.LocalStartOffset() && p.LogStartOffset() < p.LocalStartOffset()
 }
 
-// CheckReachable comes before a group moves back to an offset. If the store is down, that would stop the later jobs too.
-// Callers do not retry its error, so that people get to see it.
+// CheckReachable verifies that a record can be read before a group moves back to it. If the object store is down,
+// moving back would stall the later jobs too. The error is not retriable, so that the operator sees it.
 func CheckReachable(ctx context.Context, l Log, offset int64) error {
 	if !isRemote(l, offset) {
 		return nil
@@ -75,7 +75,7 @@ func CheckReachable(ctx context.Context, l Log, offset int64) error {
 	return err
 }
 
-// awaitDownload has turn called when a download ends. The caller holds mu.
+// awaitDownload arranges for turn to be called when a download ends. The caller holds mu.
 func (p *Partition) awaitDownload(d *partition.DownloadError) {
 	before := p.mu.download
 	p.mu.download = d
@@ -91,10 +91,11 @@ func (p *Partition) awaitDownload(d *partition.DownloadError) {
 	})
 }
 
-// downloading reports whether the last read that missed its records still waits for them. The caller holds mu.
+// downloading reports whether the last download that a read needed is still in progress. The caller holds mu.
 func (p *Partition) downloading() bool { return p.mu.download != nil && !p.mu.download.Ended() }
 
-// tieringWarning returns the warning for a View, which has another one or none. The caller holds mu.
+// tieringWarning returns the warning for a View. other is its warning so far, which only a download overrides. The
+// caller holds mu.
 func (p *Partition) tieringWarning(other string) string {
 	const waiting = "the next jobs are in tiered storage, and later ones wait for their download"
 	switch {

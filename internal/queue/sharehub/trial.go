@@ -16,26 +16,27 @@ import (
 // queue that was just filled. It also covers the time from a dry run to the change.
 const Soon = time.Minute
 
-// A trial is made only for so many unfinished jobs, in so many runs. That bounds its memory.
+// A trial is skipped above this many unfinished jobs or runs, to bound its memory.
 const (
-	mostTried     = 500_000
-	mostTriedRuns = 50_000
+	maxTrialJobs = 500_000
+	maxTrialRuns = 50_000
 )
 
-// Change is something that may happen to a share partition.
+// Change is a proposed rewind or change of settings, whose effect on a share partition can be forecast.
 type Change struct {
 	Before, After share.RemovalRules
-	// Rewind is the offset from which all jobs come again, or nil. With Anew, those below it are finished.
+	// Rewind is the offset from which all jobs are redelivered, or nil. With Anew, the jobs below it count as finished.
 	Rewind *int64
 	Anew   bool
-	// MaxRunning is the longest running time if that becomes shorter, or else 0.
+	// MaxRunning is the new maximum running time if the change shortens it, and otherwise 0.
 	MaxRunning time.Duration
 }
 
 // EndsDelays reports whether the change turns delays off.
 func (c *Change) EndsDelays() bool { return c.Before.Later && !c.After.Later }
 
-// Bound returns the most that the change can remove of some unfinished jobs, in a log that ends at end.
+// Bound returns an upper bound on what the change removes, given the number of unfinished jobs and the log's end
+// offset.
 func (c *Change) Bound(jobs, end int64) (f Forecast) {
 	before := c.Before
 	if c.Anew {
@@ -60,7 +61,7 @@ type Forecast struct {
 	Jobs int64 // that are unfinished
 	// Early counts the delayed jobs that would become ready. It is nil if they were not counted, as by release 0.5.
 	Early *int64 `json:",omitempty"`
-	// Firsts are the jobs that have won their ids within the partition. Other partitions may have the same ids.
+	// Firsts holds the claim of the first job with each id in this partition. Other partitions may have the same ids.
 	Firsts []limiter.Claim
 }
 
@@ -79,7 +80,8 @@ func (p *Partition) Backlog(ctx context.Context) (start, jobs int64, _ error) {
 	return p.mu.share.Start(), n.Ready + n.Blocked + n.Delayed + n.Locked, nil
 }
 
-// WouldRemove changes nothing. If it cannot read the jobs before reading ends, it returns an upper bound.
+// WouldRemove forecasts what a change would remove, without applying it. If the reading context ends before the jobs
+// are read, it returns an upper bound.
 func (p *Partition) WouldRemove(ctx, reading context.Context, c *Change) (Forecast, error) {
 	_, jobs, err := p.Backlog(ctx)
 	if err != nil {
@@ -103,7 +105,7 @@ func (h *Hub) WouldRemoveAnew(reading context.Context, k share.Key, l Log, c *Ch
 
 func (p *Partition) forecast(reading context.Context, c *Change, jobs int64) Forecast {
 	bound := c.Bound(jobs, p.log.HighWatermark())
-	if bound.Jobs == 0 || bound.Jobs > mostTried {
+	if bound.Jobs == 0 || bound.Jobs > maxTrialJobs {
 		return bound
 	}
 	select {
@@ -127,7 +129,7 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 		state.Start = *c.Rewind
 		ok = true
 	} else {
-		p.withShare(func(s *share.Partition) { state, ok = s.Copy(mostTriedRuns) })
+		p.withShare(func(s *share.Partition) { state, ok = s.Copy(maxTrialRuns) })
 	}
 	if !ok || ctx.Err() != nil {
 		return f, false
@@ -160,11 +162,12 @@ func (p *Partition) try(ctx context.Context, c *Change) (f Forecast, ok bool) {
 		f.Count += after.lateDuplicates
 		f.Causes = append(f.Causes, share.ByDuplicates)
 	}
-	f.doubtIDs(c, p.hub.Wall())
+	f.allowForStoredIDs(c, p.hub.Wall())
 	return f, true
 }
 
-// compare returns what is removed beyond what was. A job counts too if it now gets no dead letter.
+// compare returns the additional removals under the new rules (is) compared with the old ones (was). A job that both
+// remove also counts if it no longer gets a dead letter.
 func compare(was, is outcomes) (r queuewire.Removal) {
 	var counts [len(is)]int64
 	lost, causes := int64(0), map[string]bool{}
@@ -188,9 +191,9 @@ func compare(was, is outcomes) (r queuewire.Removal) {
 	return r
 }
 
-// doubtIDs allows for the ids that the queue remembers, which a trial does not have. A job whose own id is
-// among them has won it for good. Any other may be the duplicate of a finished job.
-func (f *Forecast) doubtIDs(c *Change, now time.Time) {
+// allowForStoredIDs adjusts the forecast for the ids that the queue remembers, which a trial cannot see. A job within
+// the old deduplication window is known to be the first with its id. An older job may be a duplicate of a finished one.
+func (f *Forecast) allowForStoredIDs(c *Change, now time.Time) {
 	was := c.Before.Dedup
 	if was.Window == 0 {
 		return
@@ -232,8 +235,8 @@ func (p *Partition) newTrial(ctx context.Context, now time.Time, rules share.Rem
 	return t
 }
 
-// outcomes are those from now to Soon, so that a job also counts if it only goes earlier within that time.
-// For the last one, the workers have released all their jobs.
+// outcomes samples a trial from now until Soon, so that a job also counts if it is merely removed earlier within that
+// time. The last entry assumes that the workers have released all their jobs.
 type outcomes [released + 1]share.Outcome
 
 const (
@@ -278,7 +281,7 @@ func (t *trial) claim(end int64) error {
 	return nil
 }
 
-// see shows the machine the unfinished records below end.
+// see feeds the unfinished records below end to the state machine.
 func (t *trial) see(end int64) error {
 	k := scanPool.Get().(*logScan)
 	defer scanPool.Put(k)

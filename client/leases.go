@@ -35,7 +35,7 @@ func (m *member) watch() {
 		var waiting []*incoming
 		for _, p := range m.partitions() {
 			for _, in := range p.watchRunning(now) {
-				in.releaseUnstarted()
+				in.giveBackUnbegun()
 			}
 			p.loseExpired(now)
 			waiting = p.heldSince(now.Add(-heldTooLong), waiting)
@@ -133,7 +133,7 @@ func (p *partition) heldSince(before time.Time, all []*incoming) []*incoming {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, d := range p.mu.open {
-		for i := int(d.begun.Load()); d.arrived.Before(before) && i < len(d.states); i++ {
+		for i := int(d.begun.Load()); d.came.Before(before) && i < len(d.states); i++ {
 			if d.states[i].state.Load() == held {
 				all = append(all, &d.states[i])
 			}
@@ -154,7 +154,7 @@ func (m *member) shed(waiting []*incoming) {
 	}
 	f.Unlock()
 	for _, in := range waiting[len(waiting)-max(n, 0):] {
-		in.releaseUnstarted()
+		in.giveBackUnbegun()
 	}
 }
 
@@ -169,8 +169,8 @@ func (m *member) pauseWhileStuck() {
 	}
 }
 
-// releaseUnstarted releases a message unless a handler has started it.
-func (m *incoming) releaseUnstarted() {
+// giveBackUnbegun releases a message unless a handler has started it.
+func (m *incoming) giveBackUnbegun() {
 	if m.state.CompareAndSwap(held, working) { // so that no handler can start it
 		m.decide(verdict{kind: release, delay: notStarted})
 	}

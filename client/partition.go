@@ -19,7 +19,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
-// partition tracks the messages that a member holds from one partition of its queue.
+// partition is what a member of the group has in hand of one partition of its queue.
 type partition struct {
 	member *member
 	number int32
@@ -27,35 +27,35 @@ type partition struct {
 	mu struct {
 		sync.Mutex
 		session  *session    // with the broker that leads the partition; nil: none is known
-		assigned bool        // the group has assigned the partition to the member
+		assigned bool        // the group wants the member to read it
 		open     []*delivery // with messages that are not finished
 		dirty    []*delivery // with verdicts to send
-		notified bool        // the session was woken for the dirty deliveries
-		resend   [][]answer  // groups to send again, each in a separate request
+		told     bool        // the session knows that there are some
+		apart    [][]answer  // each is sent by itself: it was refused together with others
 		extends  []*extension
-		handled  map[int64]handledJob // successful messages whose acks may be lost, by offset
+		handled  map[int64]handledJob // messages that are done here, but not for the broker
 		waits    map[*incoming][]chan error
-		reported time.Time // when watchRunning last sent a renewal to check whether a message was stopped
+		reported time.Time // when watchRunning last had the broker asked about a message
 	}
 }
 
-// delivery is a run of messages from one partition that arrived in the same fetch response.
+// delivery is neighbouring messages that came together.
 type delivery struct {
-	part       *partition
-	session    *session // the session that fetched the messages
-	generation int32    // of that session
-	topic      [16]byte
-	arrived    time.Time
-	messages   []Message
-	states     []incoming    // of the messages
-	listed     atomic.Uint32 // 1: it is in the partition's dirty list
-	begun      atomic.Int32  // index of the next message to take; may exceed len(messages)
+	part     *partition
+	session  *session // in which they came
+	life     int32    // of that session
+	topic    [16]byte
+	came     time.Time
+	messages []Message
+	states   []incoming    // of the messages
+	listed   atomic.Uint32 // 1: it is among the partition's dirty ones
+	begun    atomic.Int32  // so many messages were taken, from the first on; more than there are: all
 
 	isolationWait time.Duration // how long the process may pause for a suspect among the messages; 0: there is none
 
 	// These are guarded by the mutex of the buffer.
 	claimed bool  // a worker takes its messages
-	seen    int32 // the value of begun when another worker last checked
+	seen    int32 // what begun was when another worker looked
 
 	// These are guarded by the partition's mutex.
 	gaps    []answer  // offsets without a message, to be acknowledged
@@ -64,27 +64,27 @@ type delivery struct {
 	dropped bool      // its topic is gone
 	renewAt time.Time // when they are to be extended
 	left    int       // messages that are not finished
-	next    int       // messages below this index are finished, or their verdicts are in flight
+	next    int       // those before it have their verdicts on the way, or are finished
 }
 
-// answer is an acknowledgement or a lock renewal for a range of consecutive offsets.
+// answer is what is said about neighbouring offsets.
 type answer struct {
 	verdict
 	first, last int64
 	from        *delivery
-	lo, hi      int           // the range from.messages[lo:hi]; empty for a gap
+	lo, hi      int           // the messages; none for a gap
 	lock        time.Duration // of renew; 0: the queue's
 	ran         time.Duration // of renew: for how long the messages have been worked on; 0: not yet
 	until       time.Time     // of renew: when their locks end without it
 	extension   *extension
 }
 
-// extension is a request to renew the lock of one message, for example from Message.Extend.
+// extension is a call of Message.Extend.
 type extension struct {
 	company company
 	message *incoming
 	lock    time.Duration
-	done    chan error // buffered, so sending the result never blocks
+	done    chan error // has room for the result
 }
 
 func (d *delivery) owner() *Client { return d.part.member.client }
@@ -93,7 +93,7 @@ func (d *delivery) group() string { return d.part.member.group }
 
 func (d *delivery) topicID() [16]byte { return d.topic }
 
-// take claims the next unstarted message, or returns nil.
+// take returns the next message with which nobody has begun, or nil.
 func (d *delivery) take() *Message {
 	for {
 		i := int(d.begun.Add(1)) - 1
@@ -106,8 +106,7 @@ func (d *delivery) take() *Message {
 	}
 }
 
-// takeFresh is like take, but only claims a message in its first attempt. again reports that the next message is a
-// retry.
+// takeFresh is take for messages in their first attempt. again says that the next one is in a later attempt.
 func (d *delivery) takeFresh() (m *Message, again bool) {
 	for {
 		i := d.begun.Load()
@@ -124,13 +123,14 @@ func (d *delivery) takeFresh() (m *Message, again bool) {
 	}
 }
 
-// fresh returns an upper bound on the number of messages that can still be taken.
+// fresh returns how many messages can be taken at most.
 func (d *delivery) fresh() int { return len(d.messages) - int(d.begun.Load()) }
 
-// kept returns when a message's individual lock expires, and keep sets that time. Both need the partition's mutex.
-func (d *delivery) kept(m *incoming) time.Time { return d.arrived.Add(m.kept) }
+// kept returns the end of a message's own lock, and keep sets it. The caller of both holds the
+// partition's mutex.
+func (d *delivery) kept(m *incoming) time.Time { return d.came.Add(m.kept) }
 
-func (d *delivery) keep(m *incoming, until time.Time) { m.kept = until.Sub(d.arrived) }
+func (d *delivery) keep(m *incoming, until time.Time) { m.kept = until.Sub(d.came) }
 
 func (d *delivery) deadline(m *incoming) time.Time {
 	d.part.mu.Lock()
@@ -158,7 +158,8 @@ func (d *delivery) give(m *incoming) bool {
 	return m.state.CompareAndSwap(working, given)
 }
 
-// expire marks messages of a Receiver as lost if their locks have expired. The caller holds the partition's mutex.
+// expire gives up messages that the program has for longer than their locks last. The caller
+// holds the partition's mutex.
 func (d *delivery) expire(now time.Time) {
 	for i := d.next; i < len(d.messages); i++ {
 		m := &d.states[i]
@@ -177,16 +178,16 @@ func (d *delivery) expire(now time.Time) {
 	}
 }
 
-// report adds the delivery to the partition's dirty list and wakes the session, which sends the verdict.
+// report lists the delivery, so that the verdict is sent.
 func (d *delivery) report(*incoming) {
 	if d.listed.Load() == 0 && d.listed.Swap(1) == 0 {
 		p := d.part
 		p.mu.Lock()
 		p.mu.dirty = append(p.mu.dirty, d)
-		s, notified := p.mu.session, p.mu.notified
-		p.mu.notified = true
+		s, told := p.mu.session, p.mu.told
+		p.mu.told = true
 		p.mu.Unlock()
-		if !notified {
+		if !told {
 			s.poke()
 		}
 	}
@@ -207,7 +208,7 @@ func (d *delivery) request(e *extension) {
 	s.hurry()
 }
 
-// send queues an extension and waits for its result.
+// send returns the result of an extension.
 func (d *delivery) send(ctx context.Context, e *extension) error {
 	d.request(e)
 	select {
@@ -256,7 +257,7 @@ func (d *delivery) wait(ctx context.Context, m *incoming) error {
 	}
 }
 
-// offset returns the offset of message i.
+// offset returns that of a message of the delivery.
 func (d *delivery) offset(i int) int64 { return d.states[i].at }
 
 // collect appends the verdicts that were not sent yet, until the request is full. The caller holds the partition's mutex.
@@ -285,12 +286,13 @@ func (d *delivery) collect(out []answer, load *requestLoad) []answer {
 	return out
 }
 
-// renewAfter returns the renewal interval: a third of the lock duration, but at most a minute. An idle connection may
-// be closed, which would release its messages to other workers.
+// renewAfter is when locks are extended: after a third of their time, and at least once a
+// minute. A connection on which nothing happens may be closed, which gives the messages to
+// others.
 func renewAfter(lock time.Duration) time.Duration { return min(lock/3, time.Minute) }
 
-// renew appends lock renewals for the messages that are prefetched or in a handler. The caller holds the partition's
-// mutex.
+// renew appends extensions of the locks of all messages that are worked on. The caller holds
+// the partition's mutex.
 func (d *delivery) renew(out []answer, now time.Time, lock time.Duration) []answer {
 	mine := len(out)
 	d.renewAt = now.Add(renewAfter(lock))
@@ -309,13 +311,13 @@ func (d *delivery) renew(out []answer, now time.Time, lock time.Duration) []answ
 	return out
 }
 
-// gather returns the acknowledgements and renewals to send now, sorted by offset. next is when the next renewal is due,
-// or zero if there is none.
+// gather returns what is to be said about messages now, in the order of their offsets. next is
+// when the next lock has to be extended; zero: none.
 func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad) (out []answer, next time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for len(p.mu.resend) > 0 && !load.full() && !load.renewalsFull() {
-		out, p.mu.resend = withoutObsolete(p.mu.resend[0]), p.mu.resend[1:]
+	for len(p.mu.apart) > 0 && !load.full() && !load.renewalsFull() {
+		out, p.mu.apart = stillTrue(p.mu.apart[0]), p.mu.apart[1:]
 		if len(out) > 0 {
 			for i := range out {
 				load.add(&out[i].verdict)
@@ -331,7 +333,7 @@ func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad)
 		// If the request is full, the delivery stays in the list, unless report is about to add it again.
 		return !load.full() || d.listed.Swap(1) == 1
 	})
-	p.mu.notified = false
+	p.mu.told = false
 	for len(p.mu.extends) > 0 && !load.renewalsFull() {
 		out = p.mu.extends[0].answer(out, lock)
 		p.mu.extends[0] = nil
@@ -345,7 +347,7 @@ func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad)
 				before := len(out)
 				out = d.renew(out, now, lock)
 				load.renewals += len(out) - before
-				d.expire(now) // this may remove d from the open list
+				d.expire(now) // it may be closed with that
 			}
 		}
 	}
@@ -357,9 +359,9 @@ func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad)
 	return p.sorted(out), next
 }
 
-// withoutObsolete removes the automatic renewals of messages that no longer need them, and all entries for a deleted
-// topic.
-func withoutObsolete(all []answer) []answer {
+// stillTrue leaves out extensions of locks whose messages were decided since, and answers
+// about a topic that is gone.
+func stillTrue(all []answer) []answer {
 	var out []answer
 	for _, a := range all {
 		if a.from != nil && a.from.dropped {
@@ -390,9 +392,9 @@ func withoutObsolete(all []answer) []answer {
 	return out
 }
 
-// sorted sorts acknowledgements by offset and removes overlaps, because a request may list each offset only once.
-// Overlaps occur if a message was redelivered while its first handler was still running. The second entry is then
-// postponed, or dropped if it is an automatic renewal.
+// sorted puts answers into the order of their offsets. A request may name each offset once. There
+// can be two answers if a message came again while its first handler was still at work. Then the
+// second one waits.
 func (p *partition) sorted(all []answer) []answer {
 	before := func(a, b answer) int { return cmp.Compare(a.first, b.first) }
 	if slices.IsSortedFunc(all, func(a, b answer) int { return cmp.Compare(a.first, b.last+1) }) {
@@ -406,14 +408,13 @@ func (p *partition) sorted(all []answer) []answer {
 		} else if a.extension != nil {
 			p.mu.extends = append(p.mu.extends, a.extension)
 		} else if a.kind != renew {
-			p.mu.resend = append(p.mu.resend, []answer{a})
+			p.mu.apart = append(p.mu.apart, []answer{a})
 		}
 	}
 	return out
 }
 
-// answer appends the extension, or fails it if the message is no longer being processed. lock is the queue's lock
-// duration.
+// answer appends the extension, if the message is still worked on. lock is the queue's lock time.
 func (e *extension) answer(out []answer, lock time.Duration) []answer {
 	d, m := e.message.source.(*delivery), e.message
 	if m.state.Load() > given || m.stopped() != nil {
@@ -425,14 +426,14 @@ func (e *extension) answer(out []answer, lock time.Duration) []answer {
 	}
 	// slices.BinarySearchFunc would copy the states of other messages while their workers change them.
 	i := sort.Search(len(d.states), func(i int) bool { return d.offset(i) >= m.at })
-	ran := max(d.ran(m, time.Now()), time.Millisecond) // an extension implies that work has started
+	ran := max(d.ran(m, time.Now()), time.Millisecond) // whoever extends it has begun
 	return append(out, answer{
 		verdict: verdict{kind: renew, company: e.company}, first: m.at, last: m.at, from: d, lo: i, hi: i + 1, lock: e.lock, extension: e, ran: ran, until: d.lockEnd(m),
 	})
 }
 
-// handleAckResult applies the broker's result to acknowledgements that were sent in one request, at the time sent.
-func (p *partition) handleAckResult(all []answer, sent time.Time, lock time.Duration, err error) {
+// answered takes the broker's result for answers that were sent together. sent is when.
+func (p *partition) answered(all []answer, sent time.Time, lock time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -441,15 +442,15 @@ func (p *partition) handleAckResult(all []answer, sent time.Time, lock time.Dura
 			p.stored(&all[i], sent, lock)
 		}
 	case !refused(err):
-		p.mu.resend = append(p.mu.resend, all) // not applied, or the outcome is unknown
+		p.mu.apart = append(p.mu.apart, all) // it was not carried out, or nobody knows
 	case len(all) > 1:
-		// One invalid entry makes the broker refuse them all, so bisect to find it.
+		// One of them was wrong, and none counted.
 		half := len(all) / 2
-		p.mu.resend = append(p.mu.resend, all[:half:half], all[half:])
+		p.mu.apart = append(p.mu.apart, all[:half:half], all[half:])
 	case p.releaseInstead(all[0], err):
 	case all[0].hi-all[0].lo > 1 && (all[0].kind == renew || stopOf(err) != 0 || all[0].from.current(p.mu.session)):
 		a, b := all[0].halves()
-		p.mu.resend = append(p.mu.resend, []answer{a}, []answer{b})
+		p.mu.apart = append(p.mu.apart, []answer{a}, []answer{b})
 	case all[0].kind == renew && stopOf(err) != 0:
 		p.stop(&all[0], stopOf(err))
 	default:
@@ -457,7 +458,7 @@ func (p *partition) handleAckResult(all []answer, sent time.Time, lock time.Dura
 	}
 }
 
-// halves splits an acknowledgement of several messages in two.
+// halves divides an answer about several messages.
 func (a answer) halves() (answer, answer) {
 	b := a
 	middle := (a.lo + a.hi) / 2
@@ -466,13 +467,13 @@ func (a answer) halves() (answer, answer) {
 	return a, b
 }
 
-// current reports whether the delivery arrived in the current generation of s. If a later session refuses one verdict,
-// the member has usually lost all messages of the delivery.
+// current reports whether the delivery came in the life of a session that goes on. If a later
+// session refuses a verdict, then as a rule all messages of the delivery are others'.
 func (d *delivery) current(s *session) bool {
-	return d != nil && d.session == s && d.generation == s.generation.Load()
+	return d != nil && d.session == s && d.life == s.life.Load()
 }
 
-// stored records that the broker has confirmed an acknowledgement or renewal. The caller holds mu.
+// stored says that an answer counts. The caller holds mu.
 func (p *partition) stored(a *answer, sent time.Time, lock time.Duration) {
 	switch {
 	case a.extension != nil:
@@ -488,13 +489,12 @@ func (p *partition) stored(a *answer, sent time.Time, lock time.Duration) {
 	}
 }
 
-// lose marks the messages of a refused acknowledgement as lost, unless it was a renewal and their locks still hold. The
-// caller holds mu.
+// lose says that messages are no longer this member's. The caller holds mu.
 func (p *partition) lose(a *answer, err error) {
 	if a.from == nil {
 		return
 	}
-	if a.kind == renew && !meansLockLost(err) && time.Now().Before(a.from.until) {
+	if a.kind == renew && !saysLost(err) && time.Now().Before(a.from.until) {
 		if a.extension != nil {
 			a.extension.done <- fmt.Errorf("extend the lock: %w", err)
 		}
@@ -530,9 +530,9 @@ func (p *partition) lose(a *answer, err error) {
 	p.close(a.from, n)
 }
 
-// meansLockLost reports whether a refused renewal means that the message is lost. A group that does not allow renewals
-// returns the same error code, so only the text distinguishes the two cases.
-func meansLockLost(err error) bool {
+// saysLost reports whether a refused renewal means that the message is lost. A group that does not
+// allow renewals answers with the same code, and only the text tells.
+func saysLost(err error) bool {
 	text := strings.ToLower(err.Error())
 	return errors.Is(err, kerr.InvalidRecordState) && !strings.Contains(text, setting.Renew) && !strings.Contains(text, "not enabled")
 }
@@ -548,20 +548,21 @@ type handledJob struct {
 	result     *queuewire.ResultReport
 }
 
-// maxHandled limits the size of a partition's handled map.
-const maxHandled = 10_000
+// mostHandled limits what a partition remembers.
+const mostHandled = 10_000
 
 // remember notes that a message was handled, although the broker will deliver it again. The
 // caller holds mu.
 func (p *partition) remember(m *incoming) {
-	if p.mu.handled == nil || len(p.mu.handled) >= maxHandled {
+	if p.mu.handled == nil || len(p.mu.handled) >= mostHandled {
 		p.mu.handled = map[int64]handledJob{}
 	}
 	p.mu.handled[m.at] = handledJob{m.tries, m.verdict().result}
 }
 
-// handledBefore returns the messages that were redelivered only because their acknowledgement was lost. Messages that
-// were deliberately replayed are left out, because their delivery count starts over.
+// handledBefore returns messages that come again only because their acknowledgement was lost. If
+// somebody brings a finished message back on purpose, its deliveries begin anew, and it is none
+// of them.
 func (p *partition) handledBefore(d *delivery) map[*incoming]handledJob {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -600,8 +601,7 @@ func (p *partition) finish(m *incoming, state uint32, cause error) {
 	delete(p.mu.waits, m)
 }
 
-// close records that n messages of a delivery are finished, and forgets the delivery after the last one. The caller
-// holds mu.
+// close notes that so many messages of a delivery are finished. The caller holds mu.
 func (p *partition) close(d *delivery, n int) {
 	if d.left -= n; d.left > 0 {
 		return
@@ -611,8 +611,7 @@ func (p *partition) close(d *delivery, n int) {
 	}
 }
 
-// lose marks the message as lost and cancels its handler's context. It returns false if the message already has a
-// verdict or is lost.
+// lose ends the context of the message's handler. It returns false if there is a verdict.
 func (m *incoming) lose() bool {
 	for _, state := range []uint32{held, working, given} {
 		if m.state.CompareAndSwap(state, lost) {
@@ -623,27 +622,27 @@ func (m *incoming) lose() bool {
 	return false
 }
 
-// doubt is called when the session that delivered the messages has ended, so their locks may be lost. It releases
-// unstarted messages, and remembers successful ones in case they are redelivered. The remaining locks are renewed at
-// once, which reveals whether the member still holds them.
+// doubt is called when the session has ended in which messages came. They may be others' by
+// then. Those with which nobody has begun are given back. What was done is remembered. For the
+// rest the locks are extended soon, which tells whether they are still this member's.
 func (p *partition) doubt() {
 	p.mu.Lock()
-	var unstarted []*incoming
+	var unbegun []*incoming
 	for _, d := range p.mu.open {
 		d.renewAt = time.Time{}
 		for i := range d.states {
 			m := &d.states[i]
 			switch state := m.state.Load(); {
 			case state == held:
-				unstarted = append(unstarted, m)
+				unbegun = append(unbegun, m)
 			case (state == decided || state == sending) && m.verdict().kind == accept:
 				p.remember(m)
 			}
 		}
 	}
 	p.mu.Unlock()
-	for _, m := range unstarted {
-		m.releaseUnstarted()
+	for _, m := range unbegun {
+		m.giveBackUnbegun()
 	}
 }
 
@@ -664,14 +663,14 @@ func (p *partition) busy() bool {
 	return len(p.mu.open) > 0
 }
 
-// wanted reports whether the partition is assigned to the member.
+// wanted reports whether the member is to read the partition.
 func (p *partition) wanted() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.assigned
 }
 
-// add starts tracking a new delivery.
+// add takes what was delivered.
 func (p *partition) add(d *delivery) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -99,7 +99,7 @@ func (w *worker) enter(m *incoming, batchSize int, stop <-chan struct{}) bool {
 		other := r.all[i]
 		r.Unlock()
 		mine, theirs := m.source.(*delivery), other.message.source.(*delivery)
-		if mine.arrived.Before(theirs.arrived) {
+		if mine.came.Before(theirs.came) {
 			mine.superseded(m)
 			return false
 		}

@@ -14,19 +14,20 @@ import (
 )
 
 const (
-	// fetchWait is how long a broker waits for messages before it sends an empty response. Apache Kafka processes
-	// acknowledgements only after that. Fanfold responds to a waiting fetch as soon as another request follows it.
+	// fetchWait is how long a broker waits for messages before it answers that there are
+	// none. Apache Kafka takes acknowledgements only after that. Fanfold answers a waiting
+	// fetch when another request follows it.
 	fetchWait = 500 * time.Millisecond
-	// turnWait replaces fetchWait while sessions with other brokers are waiting for their turn to fetch.
+	// turnWait is used instead if other brokers may have the messages for a free handler.
 	turnWait = 100 * time.Millisecond
-	// gatherFor is how long acknowledgements are batched while a fetch is waiting. It is also the usual pause between two
-	// requests that carry only acknowledgements.
+	// gatherFor is how long acknowledgements are gathered while a fetch waits, and between two
+	// requests that have nothing else to say.
 	gatherFor = 2 * time.Millisecond
 
 	fetchBytes     = 16 << 20
 	partitionBytes = 1 << 20
-	// exactBelow is the fetch size below which the broker must not exceed the requested count. Larger fetches take whole
-	// record batches, which is cheaper but may return extra messages.
+	// exactBelow is how many messages are asked for one by one. More are taken in the
+	// batches in which they were published, which is cheaper and may be some more.
 	exactBelow = 200
 
 	lastEpoch = -1 // of the request that ends a session
@@ -35,13 +36,13 @@ const (
 // retries are the pauses after a request has failed.
 var retries = wait.Backoff{First: 20 * time.Millisecond, Max: 2 * time.Second}
 
-// session is the share session (KIP-932) of a member with one broker. Its goroutine sends one fetch at a time, which
-// also carries the pending acknowledgements. Acknowledgements made while the fetch waits are pipelined behind it on the
-// same connection. Fast handlers use a second connection instead (session_separate.go).
+// session is the share session (KIP-932) of a member with one broker. Its goroutine sends one
+// fetch at a time, and acknowledgements with it. What is decided while the fetch waits is sent
+// behind it, on the same connection. session_separate.go has a faster way for fast handlers.
 //
-// A session ends with its connection. A broker that keeps running then redelivers the messages, while one that stops
-// leaves them locked for this member. The next session resends the unconfirmed acknowledgements, and the response shows
-// whether the member still held the locks.
+// A session ends with its connection. A broker that keeps running then gives the messages to others,
+// and one that stops leaves them to this member. The next session says again what got no answer,
+// and so finds out.
 type session struct {
 	load requestLoad // of the last request with acknowledgements
 
@@ -49,30 +50,30 @@ type session struct {
 	node   int32
 
 	wake    chan struct{} // something has changed
-	written chan struct{} // a request was written to the connection
+	written chan struct{} // a request has left
 	results chan *call
 	early   []*call              // results that came while another request was sent
-	idle    atomic.Bool          // no request is in flight
-	asked   atomic.Pointer[call] // the oldest request without a response, or nil
+	idle    atomic.Bool          // no request is on its way
+	asked   atomic.Pointer[call] // the oldest request without an answer, or nil
 
-	maxRunning atomic.Int64 // the queue's maximum running time, as last reported by the broker; 0: none
+	maxRunning atomic.Int64 // the queue's longest running time, as the broker told it last; 0: none
 
 	mu struct {
 		sync.Mutex
 		parts  []*partition // which the broker leads
-		urgent bool         // a caller is waiting for a response
+		urgent bool         // somebody waits for an answer
 	}
 
 	// These are used by run only.
-	generation atomic.Int32 // incremented for each new session; other goroutines read it too
+	life       atomic.Int32 // counts the sessions; others read it
 	epoch      int32        // of the next request; 0 begins a session
 	topic      [16]byte
 	reads      []int32       // the partitions of the session, of that topic
-	lock       time.Duration // the lock duration, as last reported by the broker
+	lock       time.Duration // as the broker told it last
 	fetching   *call
-	acking     *call
-	gatherAt   time.Time // when to send the pending acknowledgements; zero: not scheduled
-	nextAckAt  time.Time // the earliest time for the next request with only acknowledgements, unless it is urgent
+	telling    *call
+	gatherAt   time.Time // when what was decided is sent behind the fetch; zero: nothing is known
+	tellAt     time.Time // not before that a request is sent that has only acknowledgements
 	renewAt    time.Time
 	retryAt    time.Time
 	ackMode    queuewire.AckMode // from the last response with messages
@@ -81,23 +82,23 @@ type session struct {
 	broken     bool // the connection broke, and the broker may not know yet
 }
 
-// call is a request in flight.
+// call is a request on its way.
 type call struct {
-	generation int32
-	topic      [16]byte // of a fetch
-	sent       time.Time
-	room       int // messages that a fetch asks for
-	answers    []partitionAcks
-	last       bool // it ends the session
-	separate   bool // it uses the second connection
-	pushed     bool // another request was sent behind this fetch to end its wait
-	abandon    context.CancelFunc
-	resp       kmsg.Response
-	err        error
+	life     int32
+	topic    [16]byte // of a fetch
+	sent     time.Time
+	room     int // messages that a fetch asks for
+	answers  []told
+	last     bool // it ends the session
+	separate bool // it uses the second connection
+	pushed   bool // another request was sent behind a fetch, so that it is answered
+	abandon  context.CancelFunc
+	resp     kmsg.Response
+	err      error
 }
 
-// partitionAcks holds the acknowledgements that a request carries for one partition.
-type partitionAcks struct {
+// told is what a request says about a partition's messages.
+type told struct {
 	part    *partition
 	answers []answer
 }
@@ -109,7 +110,7 @@ func newSession(m *member, node int32) *session {
 	}
 }
 
-// poke wakes the session's goroutine. It does nothing if s is nil.
+// poke makes the session look for something to do. It may be nil.
 func (s *session) poke() {
 	if s == nil {
 		return
@@ -120,7 +121,7 @@ func (s *session) poke() {
 	}
 }
 
-// hurry is like poke, but skips the batching delay because a caller is waiting for the response.
+// hurry is poke for somebody who waits for an answer.
 func (s *session) hurry() {
 	if s == nil {
 		return
@@ -159,7 +160,7 @@ func (s *session) run() {
 		if s.step(time.Now()) {
 			continue
 		}
-		if s.idle.Store(s.fetching == nil && s.acking == nil); s.member.closing() {
+		if s.idle.Store(s.fetching == nil && s.telling == nil); s.member.closing() {
 			s.member.calm()
 		}
 		timer.Reset(s.pause(time.Now()))
@@ -175,10 +176,10 @@ func (s *session) run() {
 	}
 }
 
-// busy reports whether any partition of the session has unfinished messages.
+// busy reports whether messages of its partitions are not finished.
 func (s *session) busy() bool { return slices.ContainsFunc(s.partitions(), (*partition).busy) }
 
-// pause returns how long run may sleep until its next deadline.
+// pause is how long there is nothing to do if nothing happens.
 func (s *session) pause(now time.Time) time.Duration {
 	next := now.Add(time.Minute)
 	for _, at := range []time.Time{s.gatherAt, s.renewAt, s.retryAt} {
@@ -199,32 +200,32 @@ func (s *session) step(now time.Time) bool {
 		return s.end(now, parts)
 	case s.epoch == 0:
 		return s.begin(parts)
-	case s.acking != nil && s.acksLag(now):
+	case s.telling != nil && s.acksLag(now):
 		s.member.leaveLine(s) // so that the sessions with other brokers can fetch
 		return false
-	case s.acking != nil:
+	case s.telling != nil:
 		room := s.room(parts)
 		if room > 0 {
-			s.sendFetch(parts, nil, room) // pipelined behind the acknowledgements
+			s.sendFetch(parts, nil, room) // right behind it
 		}
 		return room > 0
 	case s.separatesAcks(now):
 		return s.fetchOrAck(now, parts)
 	case s.fetching != nil:
-		return s.ackBehindFetch(now, parts)
+		return s.follow(now, parts)
 	}
 	urgent := s.takeUrgent() || due(s.renewAt, now)
 	room := 0
 	if !urgent {
 		room = s.room(parts)
 	}
-	if room == 0 && !urgent && !s.member.closing() && now.Before(s.nextAckAt) {
-		s.gatherAt = s.nextAckAt
+	if room == 0 && !urgent && !s.member.closing() && now.Before(s.tellAt) {
+		s.gatherAt = s.tellAt
 		return false
 	}
 	answers, renews := s.gather(now, parts)
-	if room > 0 && (renews || transactional(answers) || slices.ContainsFunc(answers, func(t partitionAcks) bool { return !t.part.wanted() })) {
-		s.member.returned(room, 0) // a fetch cannot carry these acknowledgements
+	if room > 0 && (renews || transactional(answers) || slices.ContainsFunc(answers, func(t told) bool { return !t.part.wanted() })) {
+		s.member.returned(room, 0) // a fetch cannot say that
 		room = 0
 	}
 	switch {
@@ -232,15 +233,15 @@ func (s *session) step(now time.Time) bool {
 		s.sendFetch(parts, answers, room)
 		return true
 	case len(answers) > 0:
-		s.nextAckAt = now.Add(gatherFor)
-		s.sendAcks(answers, renews)
+		s.tellAt = now.Add(gatherFor)
+		s.tell(answers, renews)
 		return true
 	}
 	return urgent // next time there may be room
 }
 
-// ackBehindFetch pipelines the pending acknowledgements behind a waiting fetch. The broker then responds to both.
-func (s *session) ackBehindFetch(now time.Time, parts []*partition) bool {
+// follow sends what is to be said behind a waiting fetch. The broker then answers both.
+func (s *session) follow(now time.Time, parts []*partition) bool {
 	urgent := s.takeUrgent() || s.member.closing()
 	if !urgent && !due(s.gatherAt, now) && !due(s.renewAt, now) {
 		return false
@@ -250,27 +251,27 @@ func (s *session) ackBehindFetch(now time.Time, parts []*partition) bool {
 		return false
 	}
 	s.fetching.pushed = true
-	s.sendAcks(answers, renews)
+	s.tell(answers, renews)
 	return true
 }
 
-// transactional reports whether any acknowledgement is part of a transaction. A fetch cannot carry those.
-func transactional(all []partitionAcks) bool {
-	return slices.ContainsFunc(all, func(t partitionAcks) bool {
+// transactional reports whether answers are part of transactions. They cannot go with a fetch.
+func transactional(all []told) bool {
+	return slices.ContainsFunc(all, func(t told) bool {
 		return slices.ContainsFunc(t.answers, func(a answer) bool { return a.in != nil })
 	})
 }
 
 func due(at, now time.Time) bool { return !at.IsZero() && !at.After(now) }
 
-// gather collects the acknowledgements for the next request. renews reports whether they include lock renewals.
-func (s *session) gather(now time.Time, parts []*partition) (all []partitionAcks, renews bool) {
+// gather returns what is to be said about messages. renews tells whether locks are extended.
+func (s *session) gather(now time.Time, parts []*partition) (all []told, renews bool) {
 	s.gatherAt, s.renewAt = time.Time{}, time.Time{}
 	s.load = requestLoad{}
 	for _, p := range parts {
 		answers, next := p.gather(now, s.lock, &s.load)
 		if len(answers) > 0 {
-			all = append(all, partitionAcks{p, answers})
+			all = append(all, told{p, answers})
 			renews = renews || slices.ContainsFunc(answers, func(a answer) bool { return a.kind == renew })
 		}
 		if !next.IsZero() && (s.renewAt.IsZero() || next.Before(s.renewAt)) {
@@ -283,23 +284,23 @@ func (s *session) gather(now time.Time, parts []*partition) (all []partitionAcks
 	return all, renews
 }
 
-// end closes the session after its connection has broken. Otherwise the messages of a lost response could stay locked
-// for this member until their locks expire.
+// end ends the session whose connection has broken. The broker may still count messages as this
+// member's that were on their way when that happened. They would wait until their locks run out.
 func (s *session) end(now time.Time, parts []*partition) bool {
-	if s.fetching != nil || s.acking != nil {
+	if s.fetching != nil || s.telling != nil {
 		return false
 	}
 	answers, renews := s.gather(now, parts)
 	s.epoch = lastEpoch
-	s.sendAcks(answers, renews)
-	s.epoch, s.acking.last = 0, true
+	s.tell(answers, renews)
+	s.epoch, s.telling.last = 0, true
 	return true
 }
 
-// begin opens a session. While messages of an earlier session are unfinished, its first fetch asks for no messages,
-// because it could receive the same ones again.
+// begin begins a session. If messages of an earlier one are not finished, it first takes no
+// others: it could get the same again.
 func (s *session) begin(parts []*partition) bool {
-	if s.fetching != nil || s.acking != nil || len(parts) == 0 {
+	if s.fetching != nil || s.telling != nil || len(parts) == 0 {
 		return false
 	}
 	busy := s.busy()
@@ -310,28 +311,27 @@ func (s *session) begin(parts []*partition) bool {
 	if !busy {
 		room = s.member.room(s)
 	}
-	s.generation.Add(1)
-	s.gatherAt = time.Now().Add(gatherFor) // for the verdicts made while there was no session
+	s.life.Add(1)
+	s.gatherAt = time.Now().Add(gatherFor) // for what was decided meanwhile
 	s.sendFetch(parts, nil, room)
 	return true
 }
 
-// room returns how many messages to fetch. If it returns 0 for lack of capacity, the session is woken when capacity
-// frees up.
+// room returns how many messages to ask for. With 0 the session is woken when there is room.
 func (s *session) room(parts []*partition) int {
 	if s.fetching != nil {
 		return 0
 	}
-	if !slices.ContainsFunc(parts, (*partition).wanted) || slices.ContainsFunc(parts, s.hasEarlierAcks) {
+	if !slices.ContainsFunc(parts, (*partition).wanted) || slices.ContainsFunc(parts, s.owes) {
 		s.member.leaveLine(s)
 		return 0
 	}
 	return s.member.room(s)
 }
 
-// hasEarlierAcks reports whether verdicts on messages of an earlier session are still unconfirmed. Until they are
-// confirmed, a fetch could return the same messages again, and the old verdicts would apply to the new deliveries.
-func (s *session) hasEarlierAcks(p *partition) bool {
+// owes reports whether verdicts on messages of an earlier session are not answered yet. Until they
+// are, a fetch could bring the same messages again, and the verdicts would count for those.
+func (s *session) owes(p *partition) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, d := range p.mu.open {

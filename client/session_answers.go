@@ -12,26 +12,25 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
-// errUnconfirmed marks acknowledgements that the broker did not confirm. They may not have been applied, so they are
-// resent.
-var errUnconfirmed = errors.New("the request failed")
+// errUnsaid is for what was sent and not carried out, or not as far as known.
+var errUnsaid = errors.New("the request failed")
 
-// finish handles the response to a request, or its failure.
+// finish takes the answer to a request.
 func (s *session) finish(c *call) {
 	if c == s.fetching {
 		s.fetching = nil
 	} else {
-		s.acking = nil
+		s.telling = nil
 	}
-	s.asked.Store(cmp.Or(s.fetching, s.acking))
+	s.asked.Store(cmp.Or(s.fetching, s.telling))
 	err := c.err
 	if err == nil {
 		err = topError(c.resp)
 	}
 	if err != nil {
 		for _, t := range c.answers {
-			t.part.handleAckResult(t.answers, c.sent, s.lock, errUnconfirmed)
-			t.part.leader().hurry() // the partition may have moved to another session
+			t.part.answered(t.answers, c.sent, s.lock, errUnsaid)
+			t.part.leader().hurry() // it may be another one by now
 		}
 		if c.separate { // the session itself may be intact, and its next request finds out
 			s.separateAt = time.Now().Add(separateRetryAfter)
@@ -78,7 +77,7 @@ func errorOf(code int16, text *string) error {
 	return err
 }
 
-// reset makes the next request open a new session.
+// reset has the next request begin a new session.
 func (s *session) reset(err error) {
 	s.epoch, s.reads, s.gatherAt, s.renewAt = 0, nil, time.Time{}, time.Time{}
 	s.ackMode = queuewire.AcksInSession // the broker may come back as another version
@@ -115,7 +114,7 @@ func (s *session) setLock(millis int32) {
 	s.lock = lock
 }
 
-// acknowledged handles a ShareAcknowledge response.
+// acknowledged takes the results of acknowledgements.
 func (s *session) acknowledged(c *call, resp *kmsg.ShareAcknowledgeResponse) {
 	s.setLock(resp.AcquisitionLockTimeoutMillis)
 	if len(c.answers) > 0 { // without a partition, the broker does not know the queue
@@ -130,29 +129,29 @@ func (s *session) acknowledged(c *call, resp *kmsg.ShareAcknowledgeResponse) {
 	for _, t := range c.answers {
 		err, ok := results[t.part.number]
 		if !ok {
-			err = errUnconfirmed
+			err = errUnsaid
 		}
-		s.handleAckResult(t, c, err)
+		s.answered(t, c, err)
 	}
 }
 
-// handleAckResult passes the result of acknowledgements to their partition. After a retriable error, such as a leader
-// change, they wait until the leader has been looked up again.
-func (s *session) handleAckResult(t partitionAcks, c *call, err error) {
-	t.part.handleAckResult(t.answers, c.sent, s.lock, err)
+// answered passes on a result. If the broker does not lead the partition any more, the answers
+// wait until the leader is known.
+func (s *session) answered(t told, c *call, err error) {
+	t.part.answered(t.answers, c.sent, s.lock, err)
 	if err != nil && !refused(err) {
 		s.member.astray(t.part, s)
 	}
 }
 
-// refused reports whether a broker has permanently refused an acknowledgement. An unknown topic does not count, because
-// the broker may just have started. Nor does failed authentication, because the broker has not seen the request.
+// refused reports whether a broker has refused an acknowledgement for good. One that does not know
+// the topic may just have started, and one that refuses the password has not seen the acknowledgement.
 func refused(err error) bool {
 	var k *kerr.Error
 	return errors.As(err, &k) && !k.Retriable && k != kerr.SaslAuthenticationFailed
 }
 
-// fetched handles a ShareFetch response: its messages, and the results of the acknowledgements in the request.
+// fetched takes messages, and the results of the acknowledgements that went with the request.
 func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 	s.setLock(resp.AcquisitionLockTimeoutMillis)
 	s.maxRunning.Store(int64(queuewire.MaxRunning(&resp.UnknownTags)))
@@ -181,9 +180,9 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 	for _, t := range c.answers {
 		err, ok := results[t.part.number]
 		if !ok {
-			err = errUnconfirmed
+			err = errUnsaid
 		}
-		s.handleAckResult(t, c, err)
+		s.answered(t, c, err)
 	}
 	redeliveries := queuewire.Redeliveries(&resp.UnknownTags)
 	keepsResults := queuewire.KeepsResults(&resp.UnknownTags)
@@ -200,7 +199,7 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 	s.member.deliver(c.room, all)
 }
 
-// decode converts the acquired records of a partition into deliveries.
+// decode makes messages of records.
 func (s *session) decode(part *partition, p *kmsg.ShareFetchResponseTopicPartition, c *call) []*delivery {
 	now := time.Now()
 	renewAt := now.Add(renewAfter(s.lock))
@@ -213,7 +212,7 @@ func (s *session) decode(part *partition, p *kmsg.ShareFetchResponseTopicPartiti
 	d := decoder{topic: s.member.queue, partition: p.Partition, decompressor: s.member.decompressor}
 	d.open = func(messages int) *delivery {
 		return &delivery{
-			part: part, session: s, generation: c.generation, topic: c.topic, arrived: now, renewed: now, until: now.Add(s.lock), renewAt: renewAt,
+			part: part, session: s, life: c.life, topic: c.topic, came: now, renewed: now, until: now.Add(s.lock), renewAt: renewAt,
 			messages: make([]Message, 0, messages), states: make([]incoming, 0, messages),
 		}
 	}

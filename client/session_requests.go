@@ -11,7 +11,7 @@ import (
 )
 
 // sendFetch sends a ShareFetch request.
-func (s *session) sendFetch(parts []*partition, answers []partitionAcks, room int) {
+func (s *session) sendFetch(parts []*partition, answers []told, room int) {
 	m := s.member
 	req := kmsg.NewPtrShareFetchRequest()
 	req.GroupID, req.MemberID, req.ShareSessionEpoch = &m.group, &m.id, s.epoch
@@ -32,7 +32,7 @@ func (s *session) sendFetch(parts []*partition, answers []partitionAcks, room in
 		req.ShareAcquireMode = 1
 	}
 	topic := kmsg.ShareFetchRequestTopic{TopicID: m.topicID()}
-	if topic.TopicID != s.topic { // this is the first fetch, or the topic was recreated
+	if topic.TopicID != s.topic { // it was deleted, and made again
 		if len(s.reads) > 0 {
 			req.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: s.topic, Partitions: s.reads}}
 		}
@@ -49,10 +49,10 @@ func (s *session) sendFetch(parts []*partition, answers []partitionAcks, room in
 		return &topic.Partitions[len(topic.Partitions)-1]
 	}
 	for _, t := range answers {
-		add(t.part.number).AcknowledgementBatches = ackBatches(t.answers)
+		add(t.part.number).AcknowledgementBatches = joined(t.answers)
 	}
 	for _, number := range reads {
-		if !slices.Contains(s.reads, number) && !slices.ContainsFunc(answers, func(t partitionAcks) bool { return t.part.number == number }) {
+		if !slices.Contains(s.reads, number) && !slices.ContainsFunc(answers, func(t told) bool { return t.part.number == number }) {
 			add(number)
 		}
 	}
@@ -67,22 +67,22 @@ func (s *session) sendFetch(parts []*partition, answers []partitionAcks, room in
 	s.send(s.fetching, req)
 }
 
-// sendAcks sends a ShareAcknowledge request.
-func (s *session) sendAcks(answers []partitionAcks, renews bool) {
+// tell sends a ShareAcknowledge request.
+func (s *session) tell(answers []told, renews bool) {
 	req := s.ackRequest(answers, s.epoch)
 	req.IsRenewAck = renews
-	s.acking = &call{answers: answers}
-	s.send(s.acking, req)
+	s.telling = &call{answers: answers}
+	s.send(s.telling, req)
 }
 
-func (s *session) ackRequest(answers []partitionAcks, epoch int32) *kmsg.ShareAcknowledgeRequest {
+func (s *session) ackRequest(answers []told, epoch int32) *kmsg.ShareAcknowledgeRequest {
 	m := s.member
 	req := kmsg.NewPtrShareAcknowledgeRequest()
 	req.GroupID, req.MemberID, req.ShareSessionEpoch = &m.group, &m.id, epoch
 	topic := kmsg.ShareAcknowledgeRequestTopic{TopicID: m.topicID()}
 	for _, t := range answers {
 		p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: t.part.number}
-		for _, b := range ackBatches(t.answers) {
+		for _, b := range joined(t.answers) {
 			p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(b))
 		}
 		topic.Partitions = append(topic.Partitions, p)
@@ -93,15 +93,15 @@ func (s *session) ackRequest(answers []partitionAcks, epoch int32) *kmsg.ShareAc
 	return req
 }
 
-// send returns once the request has been written or has failed, because requests must arrive in the order of their
-// epochs.
+// send sends a request, and returns when it has left. Requests have to arrive in the order of
+// their epochs.
 func (s *session) send(c *call, req kmsg.Request) {
-	c.generation, c.sent = s.generation.Load(), time.Now()
+	c.life, c.sent = s.life.Load(), time.Now()
 	if s.epoch++; s.epoch < 0 {
-		s.epoch = 1 // epochs wrap to 1, as in Kafka
+		s.epoch = 1 // Kafka's do so, too
 	}
 	select {
-	case <-s.written: // discard the signal of an earlier request
+	case <-s.written: // that of an earlier request
 	default:
 	}
 	ctx, abandon := context.WithCancel(s.member.ctx)
@@ -125,8 +125,8 @@ func (s *session) send(c *call, req kmsg.Request) {
 	}
 }
 
-// ackBatches converts acknowledgements to their wire format, and merges adjacent ranges with the same contents.
-func ackBatches(all []answer) (out []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch) {
+// joined returns answers in the form of requests. Neighbours about which the same is said are one.
+func joined(all []answer) (out []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch) {
 	for i := range all {
 		a := &all[i]
 		if i > 0 {
@@ -142,7 +142,7 @@ func ackBatches(all []answer) (out []kmsg.ShareFetchRequestTopicPartitionAcknowl
 	return out
 }
 
-// kinds holds the wire value of each acknowledgement type, to avoid an allocation per batch.
+// kinds has the types of acknowledgements as requests have them.
 var kinds = [...][]int8{{0}, {1}, {2}, {3}, {4}}
 
 var acceptsIn, snoozes = []int8{int8(acceptIn)}, []int8{int8(snooze)}
@@ -205,7 +205,7 @@ func (a *answer) addTags(tags *kmsg.Tags) {
 // Renewals have a limit of their own, so that a backlog of acks cannot delay them.
 type requestLoad struct{ answers, renewals, valueBytes int }
 
-// An acknowledgement has up to four tags and a renewal three. Resent ones can double the load of a request.
+// An answer has up to four tags, a renewal three, and answers that are sent again can double the load of a request.
 const (
 	maxTaggedAnswers = 800
 	maxRenewals      = 500

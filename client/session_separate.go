@@ -44,16 +44,16 @@ func (s *session) planAcks(now time.Time) {
 
 // acksLag reports whether the session must stop fetching until the acks that are under way are confirmed.
 func (s *session) acksLag(now time.Time) bool {
-	return s.load.full() || s.acking.separate && now.Sub(s.acking.sent) > maxAckLag
+	return s.load.full() || s.telling.separate && now.Sub(s.telling.sent) > maxAckLag
 }
 
-// fetchOrAck implements step for a session that separates its acks and has none in flight.
+// fetchOrAck is step for a session that separates its acks, and has none under way.
 func (s *session) fetchOrAck(now time.Time, parts []*partition) bool {
 	if s.takeUrgent() || due(s.gatherAt, now) || due(s.renewAt, now) {
 		answers, renews := s.gather(now, parts)
 		switch {
 		case slices.ContainsFunc(answers, needsSession):
-			s.sendAcks(answers, renews)
+			s.tell(answers, renews)
 			return true
 		case len(answers) > 0:
 			s.sendSeparately(answers)
@@ -67,18 +67,18 @@ func (s *session) fetchOrAck(now time.Time, parts []*partition) bool {
 	return room > 0
 }
 
-func needsSession(t partitionAcks) bool {
+func needsSession(t told) bool {
 	return slices.ContainsFunc(t.answers, func(a answer) bool { return a.kind != accept })
 }
 
 // sendSeparately sends acks on the second connection.
-func (s *session) sendSeparately(answers []partitionAcks) {
+func (s *session) sendSeparately(answers []told) {
 	m := s.member
 	req := s.ackRequest(answers, queuewire.SeparateAckEpoch)
 	// Renewals wait for this request, so it must end while the locks still last, even if its connection is silent.
 	ctx, abandon := context.WithTimeout(m.ctx, renewAfter(s.lock))
-	c := &call{generation: s.generation.Load(), sent: time.Now(), answers: answers, separate: true, abandon: abandon}
-	s.acking = c
+	c := &call{life: s.life.Load(), sent: time.Now(), answers: answers, separate: true, abandon: abandon}
+	s.telling = c
 	s.asked.CompareAndSwap(nil, c)
 	m.wg.Go(func() {
 		defer abandon()

@@ -45,7 +45,7 @@ func (p *partition) releaseInstead(a answer, err error) bool {
 	for i := a.lo; i < a.hi; i++ {
 		a.from.states[i].unsnoozed = true
 	}
-	p.mu.resend = append(p.mu.resend, []answer{a})
+	p.mu.apart = append(p.mu.apart, []answer{a})
 	return true
 }
 

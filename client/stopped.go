@@ -101,7 +101,7 @@ func (p *partition) watchRunning(now time.Time) (unstarted []*incoming) {
 				d.abandonLate(m, now)
 			case m.began == 0:
 				if state == given || m.inHandler() {
-					m.began = max(now.Sub(d.arrived), 1)
+					m.began = max(now.Sub(d.came), 1)
 					if d.isolationWait > 0 { // until it hears of the start, the broker reports that the suspect waits
 						p.renewUnchanged(m, now)
 					}
@@ -131,7 +131,7 @@ func (d *delivery) ran(m *incoming, now time.Time) time.Duration {
 	if m.began == 0 {
 		return 0
 	}
-	return max(now.Sub(d.arrived)-m.began, time.Millisecond)
+	return max(now.Sub(d.came)-m.began, time.Millisecond)
 }
 
 // abandonLate gives up a stopped message shortly before its lock ends. A later verdict could count for its next

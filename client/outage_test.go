@@ -54,7 +54,7 @@ func TestHandshakeThatIsCutOffEndsTheRequest(t *testing.T) {
 func TestLockRunsOutWithoutBroker(t *testing.T) {
 	for lock, lostAfter := range map[time.Duration]time.Duration{30 * time.Second: 30 * time.Second, time.Second: leastLease} {
 		now, p := time.Now(), &partition{member: &member{log: slog.Default()}}
-		d := &delivery{part: p, arrived: now, renewed: now, until: now.Add(lock), left: 1, states: make([]incoming, 1)}
+		d := &delivery{part: p, came: now, renewed: now, until: now.Add(lock), left: 1, states: make([]incoming, 1)}
 		in, w := &d.states[0], new(worker)
 		in.source = d
 		in.state.Store(working)

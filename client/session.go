@@ -56,6 +56,8 @@ type session struct {
 	idle    atomic.Bool          // no request is on its way
 	asked   atomic.Pointer[call] // the oldest request without an answer, or nil
 
+	separateWorked atomic.Pointer[time.Time] // the last response on the second connection; nil after a failure
+
 	maxRunning atomic.Int64 // the queue's longest running time, as the broker told it last; 0: none
 
 	mu struct {
@@ -65,21 +67,21 @@ type session struct {
 	}
 
 	// These are used by run only.
-	life       atomic.Int32 // counts the sessions; others read it
-	epoch      int32        // of the next request; 0 begins a session
-	topic      [16]byte
-	reads      []int32       // the partitions of the session, of that topic
-	lock       time.Duration // as the broker told it last
-	fetching   *call
-	telling    *call
-	gatherAt   time.Time // when what was decided is sent behind the fetch; zero: nothing is known
-	tellAt     time.Time // not before that a request is sent that has only acknowledgements
-	renewAt    time.Time
-	retryAt    time.Time
-	ackMode    queuewire.AckMode // from the last response with messages
-	separateAt time.Time         // the second connection is not used before this time
-	failures   int
-	broken     bool // the connection broke, and the broker may not know yet
+	life     atomic.Int32 // counts the sessions; others read it
+	epoch    int32        // of the next request; 0 begins a session
+	topic    [16]byte
+	reads    []int32       // the partitions of the session, of that topic
+	lock     time.Duration // as the broker told it last
+	fetching *call
+	telling  *call
+	gatherAt time.Time // when what was decided is sent behind the fetch; zero: nothing is known
+	tellAt   time.Time // not before that a request is sent that has only acknowledgements
+	renewAt  time.Time
+	retryAt  time.Time
+	ackMode  queuewire.AckMode // from the last response with messages
+	probeAt  time.Time         // the second connection is not opened again before this time
+	failures int
+	broken   bool // the connection broke, and the broker may not know yet
 }
 
 // call is a request on its way.

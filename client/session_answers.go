@@ -33,7 +33,8 @@ func (s *session) finish(c *call) {
 			t.part.leader().hurry() // it may be another one by now
 		}
 		if c.separate { // the session itself may be intact, and its next request finds out
-			s.separateAt = time.Now().Add(separateRetryAfter)
+			s.probeAt = time.Now().Add(probeEvery)
+			s.member.log.Info("the connection for acks has failed, so they are sent with the fetches", "queue", s.member.queue, "broker", s.node, "cause", err)
 			return
 		}
 		s.member.returned(c.room, 0)

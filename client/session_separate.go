@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
@@ -16,8 +18,11 @@ const (
 	// maxAckLag is how long an ack on the second connection may be unconfirmed before the session stops fetching. It
 	// bounds the finished work that a failure can repeat.
 	maxAckLag = 100 * time.Millisecond
-	// separateRetryAfter is how long all acks use the first connection after the second one has failed.
-	separateRetryAfter = 30 * time.Second
+	// separateTimeout ends a request on the second connection. It leaves a shutdown the time to repeat the acks.
+	separateTimeout = closeWithin / 2
+	// probeEvery is how long a response shows that the second connection is open, and the pause between two attempts
+	// to open it. It is below the idle time after which franz-go closes a connection.
+	probeEvery = 10 * time.Second
 )
 
 // separatesAcks reports whether fetches may overtake acks. That needs a member that prefetches, and so starts messages
@@ -25,7 +30,40 @@ const (
 // previous one.
 func (s *session) separatesAcks(now time.Time) bool {
 	m := s.member
-	return s.ackMode != queuewire.AcksInSession && !now.Before(s.separateAt) && !m.closing() && !m.shutsDown() && m.prefetches()
+	if s.ackMode == queuewire.AcksInSession || m.closing() || m.shutsDown() || !m.prefetches() {
+		return false
+	}
+	if worked := s.separateWorked.Load(); worked != nil && now.Sub(*worked) < probeEvery {
+		return true
+	}
+	s.probeSeparate(now)
+	return false
+}
+
+// probeSeparate opens the second connection with an empty request in the background, so that no ack waits for a dial
+// or for authentication.
+func (s *session) probeSeparate(now time.Time) {
+	if now.Before(s.probeAt) {
+		return
+	}
+	s.probeAt = now.Add(probeEvery)
+	req := s.ackRequest(nil, queuewire.SeparateAckEpoch)
+	s.member.wg.Go(func() {
+		ctx, cancel := context.WithTimeout(s.member.ctx, separateTimeout)
+		defer cancel()
+		_, _ = s.requestSeparately(ctx, req) // after a failure, the acks stay in the session
+	})
+}
+
+// requestSeparately sends a request on the second connection, and records whether that connection works.
+func (s *session) requestSeparately(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := s.member.acks.Broker(int(s.node)).Request(ctx, req)
+	if err == nil && topError(resp) == nil {
+		s.separateWorked.Store(new(time.Now()))
+	} else {
+		s.separateWorked.Store(nil)
+	}
+	return resp, err
 }
 
 // planAcks sets the time at which the verdicts that exist now are sent, unless an earlier time is set.
@@ -76,13 +114,13 @@ func (s *session) sendSeparately(answers []told) {
 	m := s.member
 	req := s.ackRequest(answers, queuewire.SeparateAckEpoch)
 	// Renewals wait for this request, so it must end while the locks still last, even if its connection is silent.
-	ctx, abandon := context.WithTimeout(m.ctx, renewAfter(s.lock))
+	ctx, abandon := context.WithTimeout(m.ctx, min(renewAfter(s.lock), separateTimeout))
 	c := &call{life: s.life.Load(), sent: time.Now(), answers: answers, separate: true, abandon: abandon}
 	s.telling = c
 	s.asked.CompareAndSwap(nil, c)
 	m.wg.Go(func() {
 		defer abandon()
-		c.resp, c.err = m.acks.Broker(int(s.node)).Request(ctx, req)
+		c.resp, c.err = s.requestSeparately(ctx, req)
 		s.results <- c
 	})
 }

@@ -176,3 +176,21 @@ func TestBrokenAckConnectionRepeatsNoJob(t *testing.T) {
 		})
 	}
 }
+
+func TestAckConnectionThatDoesNotOpenDelaysNoJob(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		r := startAckRig(t, client.QueueOptions{})
+		r.silent.Store(true)
+		for range 100 {
+			began := time.Now()
+			r.run(1, 0)
+			if took := time.Since(began); took > time.Second {
+				t.Fatalf("a job has waited for %s", took)
+			}
+		}
+		if r.requests.Load() == 0 {
+			t.Error("no request has met the fault")
+		}
+		r.checkFinished()
+	})
+}

@@ -67,7 +67,7 @@ func TestDeadJobsInOtherQueues(t *testing.T) {
 
 	routed := n.movingQueue("routed", "router", "amq.fanout")
 	list := routed.path("/jobs", "state", "dead")
-	b.get(list).want(200, "to amq.fanout", "no other queue", "!Search")
+	b.get(list).want(200, "to amq.fanout", "No other queue", "!Search")
 	bind("parked")
 	routed.publish(2)
 	routed.reject(2, "failed by a router")

@@ -354,7 +354,7 @@ func (s *store) syncAndReplicate() error {
 	return s.log.Sync()
 }
 
-// drop fails proposals that were taken from the queue and not stored.
+// drop fails proposals that were taken from the queue and not stored here. Followers may have them, and commit them.
 func (s *store) drop(tokens []*proposal, err error) {
 	for _, p := range tokens {
 		if p != nil && p.request != nil {

@@ -198,7 +198,7 @@ func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
 		s.done(peercall.PublishAnswer{}, r.Err)
 		return
 	}
-	if code, _ := protocol.ErrorOf(r.Err); code == kerr.KafkaStorageError.Code && s.node.Full() != nil {
+	if code, _ := protocol.ErrorOf(r.Err); r.NotStored && code == kerr.KafkaStorageError.Code && s.node.Full() != nil {
 		r.Err = protocol.Errorf(kerr.KafkaStorageError, "the disk of the partition's leader is full; make space, and send the message again")
 	} else if kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.NotEnoughReplicas.Code {
 		r.Err = maybeStored(r.Err)

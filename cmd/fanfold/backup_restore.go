@@ -119,6 +119,9 @@ func (a *app) restore(ctx context.Context, store objectstore.Store, f *restoreFl
 	r := &restoreResult{Backup: b.Summary}
 	if f.node.DataDir != "" {
 		r.Restored, err = b.Restore(ctx, f.node, progress)
+		if err == nil && r.Secured {
+			err = markSecured(f.node.DataDir)
+		}
 	} else {
 		r.Republished, err = a.republish(ctx, b, f, progress)
 	}

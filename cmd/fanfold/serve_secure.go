@@ -30,6 +30,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/scram"
 	"github.com/fanfold/fanfold/internal/files/secretfile"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -154,6 +155,19 @@ func (f *secureFlags) complete(s *settings, w io.Writer) error {
 	}
 	if err != nil {
 		return fmt.Errorf("make a certificate in %s: %w", dir, err)
+	}
+	return nil
+}
+
+// markSecured creates the security folder of restored data. Without it, --secure=new would take the data for that of an
+// unsecured node, and accept every client.
+func markSecured(dataDir string) error {
+	err := vfs.OS.MkdirAll(filepath.Join(dataDir, node.SecurityDir))
+	if err == nil {
+		err = vfs.OS.SyncDir(dataDir)
+	}
+	if err != nil {
+		return node.DirError(dataDir, err)
 	}
 	return nil
 }

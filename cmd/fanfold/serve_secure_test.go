@@ -139,3 +139,30 @@ func TestServeSecuresWhatIsNew(t *testing.T) {
 	own.start()
 	succeed(t, "", "topic", "list", "--brokers", own.address, "--user", "admin", "--password-file", password(t, "my own password"), "--tls-ca", filepath.Join(own.dataDir, "security", "ca.crt"))
 }
+
+// The supplied unit and containers start with --secure=new, also after a restore.
+func TestRestoredNodeStaysSecured(t *testing.T) {
+	t.Parallel()
+	password := filepath.Join(t.TempDir(), "password")
+	backups := filepath.Join(t.TempDir(), "backups")
+	s := newServer(t, "--secure=new", "--admin-password-file", password)
+	asAdmin := func(args ...string) string {
+		authority := filepath.Join(s.dataDir, "security", "ca.crt")
+		return succeed(t, "", append(args, "--brokers", s.address, "--user", "admin", "--password-file", password, "--tls-ca", authority)...)
+	}
+	s.start()
+	asAdmin("topic", "create", "orders")
+	asAdmin("backup", "create", backups, "--max-pause", "5s")
+	s.stop()
+	if err := os.RemoveAll(s.dataDir); err != nil {
+		t.Fatal(err)
+	}
+
+	succeed(t, "", "backup", "restore", backups, "--data-dir", s.dataDir)
+	s.start()
+	if r := fanfold(t, "", "topic", "list", "--brokers", s.address); r.status == exitOK {
+		t.Fatal("the restored node needs no authentication")
+	}
+	want(t, asAdmin("topic", "list"), "orders")
+	s.stop()
+}

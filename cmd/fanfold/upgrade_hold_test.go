@@ -105,7 +105,7 @@ func (l *level10Load) tryAndGoBack(release string, level int, awaitProgress func
 // awaitPendingFinalization checks that the status shows a healthy cluster which waits for the operator, and that
 // it names the release to which the nodes can go back.
 func (l *level10Load) awaitPendingFinalization(held, available int) {
-	wayBack := map[int]string{proctest.MirrorsReleaseLevel: "go back to Fanfold 0.5", proctest.LastReleaseLevel: "go back to Fanfold 0.6"}[held]
+	wayBack := map[int]string{proctest.MirrorsReleaseLevel: "rolled back to Fanfold 0.5", proctest.LastReleaseLevel: "rolled back to Fanfold 0.6"}[held]
 	l.require("the status shows the pending finalization", func() error {
 		r := fanfold(l.t, "", "cluster", "status", "-o", "json", "--brokers", l.fleet.addresses[0])
 		var s admin.Status

@@ -31,7 +31,7 @@ exhaustive_tests='^Test(EveryCallFails|EveryCallOfACompactionFails|DamageOfAComp
 
 # Trees that parse what a client can send before it authenticates. The short form of the fuzz step has only their
 # targets. The seed corpora of all targets run in `go test`.
-exposed_trees=(./broker ./protocol ./internal/gateway ./internal/auth/jwt ./internal/auth/scram)
+exposed_trees=(./broker ./protocol ./internal/gateway ./internal/formats/amqp ./internal/auth/jwt ./internal/auth/scram)
 
 # Packages whose fuzz targets run a server or a log for each input. They get a tenth of the inputs.
 slow_fuzzers=(./broker ./internal/gateway/httpapi ./log ./replication/peer)

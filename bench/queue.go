@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/groupcall"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // Queue is a topic that the workers of a share group take records from, beginning with the

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/coordinators"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/machine"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // ListGroups (16), versions 0–5.

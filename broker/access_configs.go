@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // maySeeNamed reports whether a resource names only configs that the client needs for what it may do,

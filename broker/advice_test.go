@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/advice"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // adviceOf asks for advice over Kafka's protocol.

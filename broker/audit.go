@@ -13,7 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/accesskey"
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/auth/audit"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // audit writes an entry about the client of this connection.

@@ -14,8 +14,8 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/audit"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/auth/quota"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Gate returns logins, rights and quotas for Fanfold's other protocols. Other programs cannot call it.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // mirrorMetrics shows what the metadata has of mirrors. They are the broker's metrics and not the command's, so that

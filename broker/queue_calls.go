@@ -7,11 +7,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
-	"github.com/fanfold/fanfold/internal/finding/findingwire"
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/findingwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // AnswerQueueCalls sets who answers a queuewire.Call. Call it before Serve. Other programs cannot call it.

@@ -6,10 +6,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/manifest"
+	"github.com/fanfold/fanfold/internal/formats/tierwire"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/tier"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
-	"github.com/fanfold/fanfold/internal/tier/tierwire"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/replication"
 )

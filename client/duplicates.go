@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // Published is the result of one message of [Client.PublishJobs].

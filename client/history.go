@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // History lists the recent attempts of a job.

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // addLimits adds the configs for the limits and the deduplication that o names.

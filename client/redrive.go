@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/jobs/steps"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // RedriveOptions select dead jobs. All conditions must hold. The zero value selects all.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 var taskName = regexp.MustCompile(`^\w[\w.-]{0,199}$`)

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/tree"
 )
 

@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 func testQueue(id uint64, topic, group string, configs map[string]string) *CreateQueue {

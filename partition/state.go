@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/fanfold/fanfold/internal/tier/manifest"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 )
 
 // The state in a snapshot manifest, all numbers big-endian:

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/fanfold/fanfold/internal/tier/manifest"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 

@@ -1,7 +1,7 @@
 package configs
 
 import (
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // Bounds of share groups. They are wider than Kafka's: see docs/reference/queue-settings.md.

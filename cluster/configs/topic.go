@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // ValidateTopic returns why a topic cannot have the overrides: an unknown name, a value

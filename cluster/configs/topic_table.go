@@ -3,7 +3,7 @@ package configs
 import (
 	"strconv"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // The headings of the documentation, in its order.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/backupwire"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/text/printable"
 	"github.com/fanfold/fanfold/internal/text/units"

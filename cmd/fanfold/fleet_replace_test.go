@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // TestReplacedDiskLosesNothing replaces the disk of one node of three under load. All nodes are killed

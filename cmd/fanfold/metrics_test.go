@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/worker"
 	"github.com/fanfold/fanfold/internal/text/printable"
+	"github.com/fanfold/fanfold/internal/worker"
 )
 
 // maxConcurrency is how many jobs one worker does at a time at most.

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	amqp "github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 )
 

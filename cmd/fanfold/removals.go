@@ -3,7 +3,7 @@ package main
 import (
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // removalLines says what a change removes. It is empty for nothing.

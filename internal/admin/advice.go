@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/advice"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // errNoAdvice says that a broker does not know the question.

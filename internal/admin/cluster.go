@@ -16,11 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
 	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/formats/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/tierwire"
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
 
 // drainingConfig is the broker config that keeps new replicas off a node.

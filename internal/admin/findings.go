@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/finding"
-	"github.com/fanfold/fanfold/internal/finding/findingwire"
+	"github.com/fanfold/fanfold/internal/formats/findingwire"
 	"github.com/fanfold/fanfold/internal/risk"
 )
 

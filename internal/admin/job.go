@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 var errNoJobCalls = withCode(kerr.UnsupportedVersion, errors.New(queuewire.NoJobCalls))

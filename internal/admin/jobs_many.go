@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // QueuedRecord is a job in the JSON of a peek.

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/queuemake"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // createWithKafkaRequests is CreateQueue for Apache Kafka, and for a group name over 255 bytes.

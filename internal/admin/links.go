@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/featurelevel"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/tierwire"
 	"github.com/fanfold/fanfold/internal/risk"
-	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
 
 // BrokenLink is two running nodes that do not reach each other directly.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // MadeQueue is what `queue create` tells.

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // ErrNoPreview is the error of WouldRemove with Apache Kafka, and for a group name over 255 bytes.

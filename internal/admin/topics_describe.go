@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/tierwire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/internal/tier/tierwire"
 )
 
 // DescribedTopic is a topic in the output of `topic describe`. What a broker did not tell

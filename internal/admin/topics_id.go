@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // TopicIDs returns the ids of topics as one text, for SameTopics.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // localDefinitions is the export of the cluster that adopts definitions. An export has only the values that differ from

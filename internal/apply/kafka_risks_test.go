@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 func TestRisksOnKafka(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // Declarer makes the cluster match one entry. If the cluster rejects the entry, that is reported in the Outcome.

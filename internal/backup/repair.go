@@ -5,11 +5,11 @@ import (
 	"fmt"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/tier"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
 )
 
 // Repaired says what RepairStore has found.

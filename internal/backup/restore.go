@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/backupwire"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"

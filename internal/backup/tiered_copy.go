@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/backup/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/internal/objectstore"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/partition"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
 )
 
 // This file has the messages about topics that a failover has left in both clusters.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
 )
 
 // If either cluster cannot copy job states, a queue moves with only its start offsets. That is normal for Apache Kafka,

@@ -12,7 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
 	"github.com/fanfold/fanfold/internal/text/pattern"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
 )
 
 // carryTicks lets schedules continue where the source's hold has stopped them, and reports those that cannot. It never

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/limiter"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // idsPerRound is how long a round copies deduplication ids before the states have their turn again.

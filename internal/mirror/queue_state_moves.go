@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // This file knows where the jobs of a queue can move, and which records a copy must keep for that reason.

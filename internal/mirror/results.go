@@ -1,8 +1,8 @@
 package mirror
 
 import (
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // resultsTopicOf returns the results topic of a topic's queue, or "" if the queue keeps no results.

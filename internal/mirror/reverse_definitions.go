@@ -10,7 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
 )
 
 // planDefinitions finds the definitions that a reversal would lose, and those that survive it. last is true if the

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/mirror/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
 )
 
 // Status describes a cluster's mirrors as of their last reports.

@@ -13,10 +13,10 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/formats/tierwire"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/tier"
-	"github.com/fanfold/fanfold/internal/tier/tierwire"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/replication"
 )

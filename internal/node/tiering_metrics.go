@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fanfold/fanfold/internal/tier/tierwire"
+	"github.com/fanfold/fanfold/internal/formats/tierwire"
 )
 
 // tieringCollector has the metrics of tiered storage.

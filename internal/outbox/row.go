@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 

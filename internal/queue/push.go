@@ -6,8 +6,8 @@ import (
 	"errors"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/peercall"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // PushNode returns the node that posts the jobs of a topic's queues, or -1. It is only one, so that an endpoint which is

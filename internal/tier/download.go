@@ -7,8 +7,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/internal/objectstore"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"

@@ -9,8 +9,8 @@ import (
 	"path"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/internal/objectstore"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"

@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/internal/objectstore"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/tier/manifest"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
+	"github.com/fanfold/fanfold/internal/formats/tierwire"
 	"github.com/fanfold/fanfold/internal/text/units"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
-	"github.com/fanfold/fanfold/internal/tier/tierwire"
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/partition"
 )

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 	"github.com/fanfold/fanfold/interop/broker"
 )

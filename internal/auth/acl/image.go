@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // Asker is the principal that makes a request, and the address that it comes from.

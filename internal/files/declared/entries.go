@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // Ref names a thing.

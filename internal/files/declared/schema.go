@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // ignoredKey matches the keys at the top of a file that are for anchors and editors.

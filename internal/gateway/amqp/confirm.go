@@ -1,7 +1,7 @@
 package amqp
 
 import (
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 func (ch *channel) selectConfirms(a *frame.Args) error {

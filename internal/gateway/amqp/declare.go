@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // DeclareQueue makes a queue that is not exclusive, or checks that the one with its name is equivalent.

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 // encodedKey is the only key of a map in a file that stands for a value which JSON lacks, such as a decimal. Its

@@ -7,7 +7,7 @@ import (
 	"weak"
 
 	"github.com/fanfold/fanfold/internal/binread"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/formats/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/formats/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 // The buffer of a connection grows while reads fill it, and shrinks when they stop doing so.

@@ -3,8 +3,8 @@ package amqp
 import (
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // What policies give to a stored queue is kept apart from its own configs (setting.Layers). A stream has the configs of its topic.

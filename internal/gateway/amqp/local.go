@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/message"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 

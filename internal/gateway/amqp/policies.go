@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/route"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Policy gives settings to the queues or exchanges whose names match. reconfigure.go passes them on to queues.

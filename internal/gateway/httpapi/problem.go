@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // problem is an error as RFC 9457 has it. Its type is about:blank, and Code tells the kinds apart.

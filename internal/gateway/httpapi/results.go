@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // resultsHeader, with the value "explicit", keeps a missing or null result from recording a success without a value.

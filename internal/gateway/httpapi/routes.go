@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // route is one operation of the API.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 func (r *request) listSchedules() error {

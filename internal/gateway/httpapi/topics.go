@@ -12,8 +12,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // publish takes the body as the value of one message, whatever its Content-Type is.

@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // fieldOf returns the field of a queue's PUT that gives a setting. It is empty if the setting has no field,

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/gateway/push/flow"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // hasUnprovenSecret reports whether the endpoint has accepted no job since the queue was promoted.

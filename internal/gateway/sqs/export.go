@@ -5,9 +5,9 @@ import (
 	"maps"
 
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Export returns a queue as a file declares it, and what that entry would create. It returns nil if SQS has neither made

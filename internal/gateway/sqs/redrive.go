@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // redrivePolicy is the attribute RedrivePolicy.

@@ -3,9 +3,9 @@ package sqs
 import (
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/gateway/aws"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // outcomeOf reads what a request, or an entry of its batch, says about a message.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // health is what a Tracker remembers to find the failing and the stuck queues of a share group.

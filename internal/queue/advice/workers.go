@@ -3,7 +3,7 @@ package advice
 import (
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 

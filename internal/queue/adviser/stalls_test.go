@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 func TestStallIsLoggedAtItsStartAndItsEnd(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/advice"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/register"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Name is what another protocol calls a queue. Both parts may be any bytes. docs/reference/records.md

@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/jobs/steps"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // An Action is what Change does with jobs. The zero value deletes them without creating dead letters. Their

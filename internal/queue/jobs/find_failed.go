@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 var errRetryingUnknown = queuewire.Fail(kerr.PolicyViolation, "", "some brokers do not report retrying jobs; upgrade all nodes to Fanfold 0.7 or later")

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // findNewest scans the queue's topic backward, and then asks for the states of the records that match. A job

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // CountErrors groups the last errors of a queue's dead jobs if s.Dead is set, and otherwise those of its retrying jobs.

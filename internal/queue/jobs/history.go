@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 

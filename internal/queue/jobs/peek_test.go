@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 func TestPeekListsADyingJobOnce(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // partitionsOf returns a queue's state in each partition. It waits for leader elections.

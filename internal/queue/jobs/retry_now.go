@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // beginRetryNow checks that the change is possible, so that a dry run and an empty selection are refused too.

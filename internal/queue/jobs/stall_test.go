@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/advice"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // A stall is the status in `queue list`, and the gravest trouble in the console, unless newer facts contradict it.

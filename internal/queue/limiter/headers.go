@@ -3,7 +3,7 @@ package limiter
 import (
 	"errors"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 

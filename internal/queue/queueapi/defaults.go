@@ -3,8 +3,8 @@ package queueapi
 import (
 	"cmp"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // DefaultOf returns the value of a config for a queue that does not set it.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/limiter"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // withID returns headers with the message's ID added.

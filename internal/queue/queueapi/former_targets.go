@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // When a queue's dead-letter target changes, existing dead letters stay in the old topic. A definition lists the

@@ -5,8 +5,8 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // Reconfiguration changes the configs of a queue and its topic, together with the definitions that record where

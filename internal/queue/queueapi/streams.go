@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // A stream is a single-partition topic that a gateway reads by offset, without a group. Each stream has a marker

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // deadTarget returns the name of where the dead letters go, and sets m.deadTo. Unlike a dead-letter

@@ -10,9 +10,9 @@ import (
 	"unicode"
 
 	"github.com/fanfold/fanfold/internal/clock"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/pauseclock"
 	"github.com/fanfold/fanfold/internal/queue/lease"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/lease"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // Report is what one node knows of a queue's workers. Nodes send it to each other as JSON.

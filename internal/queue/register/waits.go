@@ -3,7 +3,7 @@ package register
 import (
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // shortestWait separates a worker that waits from one whose take is merely under way.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // A record's attempt history is part of its state, so it is stored, paged out and backed up with that state. The

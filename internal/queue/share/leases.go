@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // A lease is a temporary member that represents one take by a caller without a connection. Each take gets a new

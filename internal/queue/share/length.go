@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/spill"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // Every delivery ends in endAttempt, with one verdict. The table below is the only place that says what a verdict

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // awaitsRetry reports whether a delayed record waits because an attempt did not succeed. Records that were scheduled

@@ -1,7 +1,7 @@
 package share
 
 import (
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/sorted"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // The time from a delivery to its acknowledgement includes the wait in the worker's prefetch buffer. A job's

@@ -3,7 +3,7 @@ package share
 import (
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // Status is the state of a record, with the number that Kafka stores.

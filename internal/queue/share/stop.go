@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // A delivery is stopped when an operator cancels its record, or when it exceeds Config.MaxRunning. The worker may

@@ -1,6 +1,6 @@
 package share
 
-import "github.com/fanfold/fanfold/internal/queue/queuewire"
+import "github.com/fanfold/fanfold/internal/formats/queuewire"
 
 // Success is an accepted record whose worker has reported a result.
 type Success struct {

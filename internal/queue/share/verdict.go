@@ -1,6 +1,6 @@
 package share
 
-import "github.com/fanfold/fanfold/internal/queue/queuewire"
+import "github.com/fanfold/fanfold/internal/formats/queuewire"
 
 // Verdict is what a worker does with a record that it has. Every protocol is translated into a Verdict once, and that
 // value selects the row of the table in outcomes.go.

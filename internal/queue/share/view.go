@@ -3,7 +3,7 @@ package share
 import (
 	"time"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // Info describes neighbouring records in the same state.

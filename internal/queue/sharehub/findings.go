@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/finding"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // mostInspections is how many calls of inspect read at a time. Each holds a batch in memory.

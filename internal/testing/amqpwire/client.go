@@ -11,7 +11,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 // FrameMax is the frame_max that the client asks for.

@@ -1,6 +1,6 @@
 package amqpwire
 
-import "github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+import "github.com/fanfold/fanfold/internal/formats/amqp/frame"
 
 // The flags of queue.declare.
 const (

@@ -18,7 +18,7 @@ import (
 // workTables says where the tables are from which a node dispatches. Each match of a pattern fills its template.
 var workTables = []struct{ files, pattern, template string }{
 	{"broker/api.go", `\{key: \d+, name: "(\w+)"`, "kafka $1"},
-	{"internal/queue/queuewire/*.go", `(?m)^\t(\w+) +(?:\*\w+|json\.RawMessage) +.json:"\w+,omit\w+".*$`, "call $1"},
+	{"internal/formats/queuewire/*.go", `(?m)^\t(\w+) +(?:\*\w+|json\.RawMessage) +.json:"\w+,omit\w+".*$`, "call $1"},
 	{"internal/peercall/calls.go", `(\w+) +(?:Call|LeaderCall\[.*\]) += \d+`, "peer $1"},
 	{"internal/web/routes.go", `Handle(?:Func)?\("([A-Z]+ [^"]*)"(?:\+(keda)\.Path)?`, "web $1$2"},
 	{"internal/web/console/*.go", `[{(]"([A-Z]+ /[^"]*)",`, "console $1"},
@@ -31,7 +31,7 @@ var workTables = []struct{ files, pattern, template string }{
 }
 
 // notOfANode lists the trees whose goroutines run in other programs.
-var notOfANode = []string{"bench", "client", "cmd", "deploy", "examples", "interop", "internal/outbox", "internal/testing", "internal/queue/worker", "internal/queuebench"}
+var notOfANode = []string{"bench", "client", "cmd", "deploy", "examples", "interop", "internal/outbox", "internal/testing", "internal/worker", "internal/queuebench"}
 
 // TestAllWorkHasABudget compares testdata/budgets.txt with the source.
 func TestAllWorkHasABudget(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 var notInANode = []string{
 	"bench/", "client/", "cmd/", "examples/", "internal/admin/", "internal/auth/certs/", "internal/auth/peertls/",
 	"internal/backup/", "internal/clock/", "internal/kube/", "internal/mirror/",
-	"internal/outbox/", "internal/queue/worker/", "internal/queuebench/", "internal/testing/",
+	"internal/outbox/", "internal/worker/", "internal/queuebench/", "internal/testing/",
 }
 
 // inANodeAnyway lists the exceptions from notInANode.

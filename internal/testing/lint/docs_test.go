@@ -131,7 +131,7 @@ func TestNamedTestsExist(t *testing.T) {
 // TestDocumentedCommandsExist checks each `fanfold VERB --flag` of the
 // documents: verbs are commands, flags are flags of some verb.
 func TestDocumentedCommandsExist(t *testing.T) {
-	code := sources(t, "cmd/fanfold") + sources(t, "internal/queue/setting")
+	code := sources(t, "cmd/fanfold") + sources(t, "internal/formats/setting")
 	verbs := found(code, `Use:\s+"([a-z]+)`)
 	verbs["help"] = true
 	flags := found(code, `"([a-z][a-z-]+)"`) // among other texts

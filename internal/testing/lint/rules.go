@@ -23,19 +23,19 @@ var layers = [][]string{
 	{"internal/web"},
 	{"internal/gateway", "internal/mirror"},
 	{"internal/admin/inprocess", "internal/apply", "internal/queuebench"},
-	{"bench", "internal/backup", "internal/outbox", "internal/queue/worker"},
+	{"bench", "internal/backup", "internal/outbox", "internal/worker"},
 	{"client", "internal/admin", "internal/mirror/mirrorplan", "internal/queue/queueapi"},
 	{"internal/queue"},
 	{"internal/backup/cuts", "internal/coordinators"},
 	{"internal/peercall"},
 	{"internal/host", "internal/kube"},
-	{"internal/backup/backupwire", "internal/node"},
+	{"internal/formats/backupwire", "internal/node"},
 	{"internal/featurelevel", "internal/files/declared", "internal/tier"},
 	{"cluster", "coordinator", "partition", "replication"},
-	{"log", "internal/auth", "internal/finding/findingwire", "internal/machine", "internal/mirror/mirrorwire", "internal/telemetry", "internal/tier/manifest", "internal/tier/tierwire"},
-	{"internal/gateway/amqp/message"}, // a format of records, which a redrive has to know
-	{"protocol", "internal/gateway/amqp/frame", "internal/files", "internal/objectstore", "internal/queue/queuewire"},
-	{"internal/finding", "internal/queue/setting"},
+	{"log", "internal/auth", "internal/formats/findingwire", "internal/machine", "internal/formats/mirrorwire", "internal/telemetry", "internal/formats/manifest", "internal/formats/tierwire"},
+	{"internal/formats/amqp/message"}, // a format of records, which a redrive has to know
+	{"protocol", "internal/formats/amqp/frame", "internal/files", "internal/objectstore", "internal/formats/queuewire"},
+	{"internal/finding", "internal/formats/setting"},
 	{"internal/clock", "internal/deadnode", "internal/groupcall", "internal/pauseclock", "internal/stackgrow", "internal/text", "internal/vfs", "internal/wire"},
 	{"internal/advertised", "internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/heldjobs", "internal/passivewait", "internal/raftextra", "internal/risk", "internal/sorted", "internal/tree", "internal/version", "internal/wait"},
 	{"internal/stress"},
@@ -66,7 +66,7 @@ var barriers = []struct {
 		why:  "a gateway translates, and calls the queue's service",
 	},
 	{
-		from:   []string{"client", "bench", "internal/queuebench", "internal/admin", "internal/apply", "internal/outbox", "internal/queue/worker", "internal/queue/queuemake"},
+		from:   []string{"client", "bench", "internal/queuebench", "internal/admin", "internal/apply", "internal/outbox", "internal/worker", "internal/queue/queuemake"},
 		to:     slices.Concat(storage, queueCore),
 		except: []string{"client/fanfoldtest"},
 		why:    "it asks a cluster from outside",
@@ -74,7 +74,7 @@ var barriers = []struct {
 	{
 		from:   []string{"client"},
 		to:     []string{"cluster", "coordinator", "internal/auth", "internal/queue"},
-		except: []string{"client/fanfoldtest", "internal/queue/jobs/steps", "internal/queue/queuemake", "internal/queue/queuewire", "internal/queue/setting"},
+		except: []string{"client/fanfoldtest", "internal/queue/jobs/steps", "internal/queue/queuemake"},
 		why:    "a program that uses the library should not link the broker",
 	},
 	{

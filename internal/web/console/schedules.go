@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 var scheduleRoutes = []route{

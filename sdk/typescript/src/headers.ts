@@ -1,6 +1,6 @@
 // The headers of a delivered job.
 
-// Copies of SingleJobHeaders and IDHeaders in internal/queue/queuewire, against which interop/libraries tests them.
+// Copies of SingleJobHeaders and IDHeaders in internal/formats/queuewire, against which interop/libraries tests them.
 const SINGLE_JOB_PREFIXES = ["fanfold.", "__dlq.errors.", "aws.sns.", "amqp.header.fanfold."];
 const SINGLE_JOB_NAMES = new Set([
   "ce_id",

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
 )
 
 func showConnection(c amqp.Connection) object {

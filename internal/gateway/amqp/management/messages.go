@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/message"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/message"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/message"
 )
 
 // The values of x-overflow.

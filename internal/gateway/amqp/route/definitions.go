@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 // Equivalent returns an error if a second declaration differs from the queue. Arguments that have no

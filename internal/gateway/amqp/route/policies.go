@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/fanfold/fanfold/internal/files/rabbitdefs"
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/internal/tree"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 // The types of exchanges.

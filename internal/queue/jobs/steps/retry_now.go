@@ -3,7 +3,7 @@ package steps
 import (
 	"context"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // RetryNow selects the retrying jobs whose backoff is to end. All conditions must hold.

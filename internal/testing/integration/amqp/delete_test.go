@@ -9,7 +9,7 @@ import (
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/wait"
 )

@@ -9,9 +9,9 @@ import (
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 // leaver is a consumer that has prefetched three messages of q.

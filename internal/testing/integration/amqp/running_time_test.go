@@ -8,9 +8,9 @@ import (
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
 )
 
 func TestOnlyTheOldestPrefetchedMessageHasARunningTime(t *testing.T) {

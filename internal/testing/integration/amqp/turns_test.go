@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 func TestConsoleShowsTheHistoryOfAJob(t *testing.T) {

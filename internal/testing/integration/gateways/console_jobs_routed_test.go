@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // movingQueue makes a queue whose dead letters go to another queue, or through a router.

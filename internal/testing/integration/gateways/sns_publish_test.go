@@ -17,8 +17,8 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // verified returns the fields of an envelope whose signature is right, as AWS's validators check it.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 func TestMoveTaskDoesNotBelieveHeaders(t *testing.T) {

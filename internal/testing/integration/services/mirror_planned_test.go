@@ -12,8 +12,8 @@ import (
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/mirror"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 func (r *mirrorRig) holdSource() { must(r.t, backup.Hold(r.t.Context(), r.source.Client)) }

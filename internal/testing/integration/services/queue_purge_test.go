@@ -5,9 +5,9 @@ package services_test
 import (
 	"testing"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/internal/queue/jobs/steps"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
 )
 
 // interrupted returns a cluster that calls meanwhile between the look at the jobs and their change.

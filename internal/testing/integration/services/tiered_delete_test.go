@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/storetest"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
 )
 
 func TestNewLeadersCountEachByteOnce(t *testing.T) {

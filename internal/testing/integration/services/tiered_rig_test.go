@@ -21,13 +21,13 @@ import (
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
 	"github.com/fanfold/fanfold/internal/objectstore"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 	"github.com/fanfold/fanfold/internal/testing/storetest"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
 	"github.com/fanfold/fanfold/partition"
 )
 

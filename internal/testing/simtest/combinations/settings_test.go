@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/fanfold/fanfold/cluster/configs"
-	"github.com/fanfold/fanfold/internal/queue/setting"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // ownValues has the settings whose values do not follow from their type. Those without values are never drawn.

@@ -3,7 +3,7 @@
 from collections.abc import Container, Mapping
 from typing import Any
 
-# Copies of SingleJobHeaders and IDHeaders in internal/queue/queuewire, against which interop/libraries tests them.
+# Copies of SingleJobHeaders and IDHeaders in internal/formats/queuewire, against which interop/libraries tests them.
 SINGLE_JOB_PREFIXES = ("fanfold.", "__dlq.errors.", "aws.sns.", "amqp.header.fanfold.")
 SINGLE_JOB_NAMES = {
     "ce_id",

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
-	"github.com/fanfold/fanfold/internal/tier/manifest"
+	"github.com/fanfold/fanfold/internal/formats/manifest"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 const (

@@ -1,6 +1,6 @@
 package mirrorwire
 
-import "github.com/fanfold/fanfold/internal/queue/queuewire"
+import "github.com/fanfold/fanfold/internal/formats/queuewire"
 
 const (
 	// MaxQueueOps is how many operations on queues a Call may have.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/files/textfile"
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // unreadableResult is a value that cannot be encoded, so that the job succeeds and its reader gets the error.

@@ -4,7 +4,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/fanfold/fanfold/internal/queue/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // tail keeps the end of what is written to it, as much as a job's history has room for.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 // The reasons why a queue gives a message up.

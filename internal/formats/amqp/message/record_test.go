@@ -5,7 +5,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 

@@ -6,7 +6,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/fanfold/fanfold/internal/gateway/amqp/frame"
+	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 )
 
 // Numbers and truth values are text in a record, so that other protocols can read them. Decimals, arrays

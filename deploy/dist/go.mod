@@ -2,6 +2,8 @@ module github.com/fanfold/fanfold/deploy/dist
 
 go 1.26.4
 
+toolchain go1.26.12
+
 require (
 	github.com/google/go-containerregistry v0.22.1
 	github.com/goreleaser/nfpm/v2 v2.48.0

@@ -4,6 +4,7 @@
 staticcheck_version=v0.8.2
 golangci_version=v2.15.0
 actionlint_version=v1.7.12
+govulncheck_version=v1.11.0
 helm_version=4.2.0
 kubernetes_version=1.34.3
 etcd_version=3.4.16
@@ -177,6 +178,13 @@ lint_new_go() {
   fi
   go_program "github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$golangci_version" "$tmp/bin"
   analyze --build-tags golangci-lint run --config "$PWD/.golangci.yml" --new-from-rev "$lint_since"
+}
+
+# step_vulnerabilities fails if the product calls code with a known vulnerability. It downloads Go's vulnerability
+# database, which changes without a commit, so it is part of neither the gate nor the full run.
+step_vulnerabilities() {
+  go_program "golang.org/x/vuln/cmd/govulncheck@$govulncheck_version" "$tmp/bin"
+  "$tmp/bin/govulncheck" ./cmd/fanfold ./client/...
 }
 
 # install_servers provides the servers that some tests of the ci tier start.

@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [build, modules, lint, quick, test, processes, race, interop, libraries, deploy]
+        step: [build, modules, lint, quick, test, processes, race, interop, libraries, deploy, vulnerabilities]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}

@@ -26,6 +26,8 @@ func ReleaseOf(level uint16) string {
 		return "Fanfold 0.5"
 	case 13:
 		return "Fanfold 0.6"
+	case 14:
+		return "Fanfold 0.7"
 	}
 	return "the release with that level" // the cluster is newer than this program
 }

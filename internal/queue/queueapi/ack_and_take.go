@@ -77,7 +77,7 @@ func (s *Service) sharesWrite(q Queue, take Take) bool {
 	if take.Wait < lease.AckLinger || take.ID.Text == "" || take.Visibility == StayVisible {
 		return false
 	}
-	return inner(s).Leases.AcceptsNextTake(q.Topic, q.Group)
+	return s.queues.Leases.AcceptsNextTake(q.Topic, q.Group)
 }
 
 // refusedBecauseOf reports whether a late ack was refused, and the take of the same call has locked its job.

@@ -15,7 +15,7 @@ import (
 const MaxTakeIDBytes = 128
 
 // RecordsAttempts reports whether the cluster keeps histories, isolates crashing jobs and can abandon takes.
-func (s *Service) RecordsAttempts() bool { return inner(s).RecordsAttempts() }
+func (s *Service) RecordsAttempts() bool { return s.queues.RecordsAttempts() }
 
 // IsLastAttempt reports whether a job is on its last attempt. A worker without crash isolation should run only one
 // such job at a time.
@@ -54,7 +54,7 @@ func (s *Service) AbandonTake(ctx context.Context, c Caller, q Queue, id lease.T
 		return errorf(Conflict, "abandoning a take needs feature level %d; finish the upgrade of this cluster; until then, "+
 			"the jobs are redelivered after their visibility timeout", queue.AttemptsLevel)
 	}
-	return classify(inner(s).Leases.AbandonTake(ctx, from, id), Unavailable)
+	return classify(s.queues.Leases.AbandonTake(ctx, from, id), Unavailable)
 }
 
 var errNotAloneLevel = errorf(Conflict, "not_alone needs feature level %d; finish the upgrade of this cluster; until then, "+

@@ -56,7 +56,7 @@ func (s *Service) Create(ctx context.Context, c Caller, spec queuewire.Spec) (*q
 func (s *Service) Declare(ctx context.Context, c Caller, d Declaration) (Entry, *queuewire.Made, error) {
 	e, made, err := s.create(ctx, c, d, true)
 	if err == nil && !d.DryRun && len(made.Notes) > 0 {
-		inner(s).Log().Warn("a queue is not quite as it was declared", "topic", d.Topic, "group", d.Group, "cause", strings.Join(made.Notes, "; also, "))
+		s.queues.Log().Warn("a queue is not quite as it was declared", "topic", d.Topic, "group", d.Group, "cause", strings.Join(made.Notes, "; also, "))
 	}
 	return e, made, err
 }
@@ -101,7 +101,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, fromGatew
 	}
 	var m *queuePlanner
 	err = queue.Replan(ctx, func() error {
-		image, err := inner(s).CurrentImage(ctx)
+		image, err := s.queues.CurrentImage(ctx)
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, fromGatew
 	}
 	e := catalog.LookUp(m.Image, d.Queue)
 	if d.Mode == queuewire.OnlyCreate && !fromGateway && e.Works() && (m.made.Existed || !d.DryRun) {
-		m.made.Retries = retriesOf(&inner(s).Effective(d.Queue, e.Configs).Share)
+		m.made.Retries = retriesOf(&s.queues.Effective(d.Queue, e.Configs).Share)
 		if m.made.Existed {
 			m.made.Missing = s.missingConfigs(d.Configs, e)
 			if r := m.made.Retries; r.MaxDeliveries >= 0 && r.PeriodMillis < d.RetryForMillis {
@@ -130,12 +130,12 @@ func (s *Service) create(ctx context.Context, c Caller, d Declaration, fromGatew
 	}
 	if !d.DryRun {
 		if m.made.Removes != nil { // log the count, because SQS and older clients cannot show it
-			inner(s).Log().Warn("a change of a queue's settings removes jobs", "topic", d.Topic, "group", d.Group, "removes", m.made.Removes.String())
+			s.queues.Log().Warn("a change of a queue's settings removes jobs", "topic", d.Topic, "group", d.Group, "removes", m.made.Removes.String())
 		}
 		if m.made.RunsEarly != nil {
-			inner(s).Log().Warn("turning delays off runs jobs early", "topic", d.Topic, "group", d.Group, "jobs", m.made.RunsEarly.String())
+			s.queues.Log().Warn("turning delays off runs jobs early", "topic", d.Topic, "group", d.Group, "jobs", m.made.RunsEarly.String())
 		}
-		inner(s).AwaitEffects(ctx, m.Plan)
+		s.queues.AwaitEffects(ctx, m.Plan)
 		m.resumePush(ctx, e)
 		if !fromGateway && !m.made.Existed && e.Works() && e.Start != nil {
 			if n := s.roughCount(ctx, e); n != nil {
@@ -157,7 +157,7 @@ func (s *Service) isProducerOfDeleted(c Caller, d *Declaration) bool {
 	if d.Mode != queuewire.OnlyCreate || !d.KeepDeleted || d.Group != d.Topic || s.May(c, Need{OpCount, d.Queue}) {
 		return false
 	}
-	image := inner(s).Image()
+	image := s.queues.Image()
 	return s.May(c, Need{OpPublish, d.Queue}) && !catalog.LookUp(image, d.Queue).Works() && catalog.WasDeleted(image, d.Queue) && image.Topic(d.Topic) != nil
 }
 
@@ -165,7 +165,7 @@ func (s *Service) isProducerOfDeleted(c Caller, d *Declaration) bool {
 func (s *Service) missingConfigs(wanted map[string]string, e Entry) (missing []string) {
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		_, isSet := e.Configs[name]
-		differs := (isSet || setting.Of(name).On(wanted)) && !inner(s).HasConfig(e.Configs, name, wanted[name])
+		differs := (isSet || setting.Of(name).On(wanted)) && !s.queues.HasConfig(e.Configs, name, wanted[name])
 		ofRetries := name == setting.Deliveries || name == setting.Backoff || name == setting.MaxBackoff
 		if differs && !ofRetries {
 			missing = append(missing, name+"="+wanted[name])
@@ -223,7 +223,7 @@ func (s *Service) commit(ctx context.Context, c Caller, p *catalog.Plan) error {
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithDeadline(s.open, deadline)
 	defer cancel()
-	err := inner(s).Commit(ctx, p)
+	err := s.queues.Commit(ctx, p)
 	if !errors.Is(err, kerr.InvalidUpdateVersion) {
 		s.gate.Changed(c, p, err)
 	}
@@ -237,7 +237,7 @@ const roughCountTimeout = 2 * time.Second
 func (s *Service) roughCount(ctx context.Context, e Entry) *Counts {
 	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
-	counts, err := inner(s).RoughCount(ctx, e)
+	counts, err := s.queues.RoughCount(ctx, e)
 	if err != nil {
 		return nil
 	}

@@ -48,7 +48,7 @@ func (m *queuePlanner) note(format string, args ...any) {
 func (m *queuePlanner) plan(ctx context.Context) error {
 	d := &m.d
 	if d.Mode == queuewire.OnlyChange && m.Before.Queue(cluster.QueueKey(d.Queue)) == nil {
-		if e, image, err := inner(m.s).Find(ctx, d.Queue); e.Queue == nil {
+		if e, image, err := m.s.queues.Find(ctx, d.Queue); e.Queue == nil {
 			if err != nil {
 				return err
 			}
@@ -132,15 +132,15 @@ func (m *queuePlanner) find(ctx context.Context, q Queue) (Entry, error) {
 		return catalog.Of(m.Before, found), nil
 	}
 	if t := m.Before.Topic(q.Topic); t != nil && m.Before.DeletedQueue(q.Group, t.ID) != nil {
-		return Entry{}, cmp.Or[error](inner(m.s).AwaitPurged(ctx, q.Group, t), cluster.ErrChangedMeanwhile)
+		return Entry{}, cmp.Or[error](m.s.queues.AwaitPurged(ctx, q.Group, t), cluster.ErrChangedMeanwhile)
 	}
-	switch g, err := inner(m.s).SyncGroup(ctx, q.Group); {
+	switch g, err := m.s.queues.SyncGroup(ctx, q.Group); {
 	case err != nil:
 		return Entry{}, err
 	case g.Type != "" && g.Type != "share":
 		return Entry{}, refusal(kerr.InvalidRequest, queuewire.NotShareGroup, "group %q exists and is not a share group; its type is %s", q.Group, g.Type)
 	}
-	return Entry{}, inner(m.s).Image().Validate(m.Before.GroupUnchanged(q.Group))
+	return Entry{}, m.s.queues.Image().Validate(m.Before.GroupUnchanged(q.Group))
 }
 
 // create plans a new queue. old is the entry of an earlier queue whose topic was deleted, or the zero Entry.
@@ -287,7 +287,7 @@ func (m *queuePlanner) configure(ctx context.Context, defaults map[string]string
 		return refusal(kerr.InvalidConfig, queuewire.BadBackoff, "%v", err)
 	}
 	if m.d.RetryForMillis > 0 {
-		more, err := change.RetryFor(m.d.RetryForMillis, int(inner(m.s).Settings().Share.MaxDeliveries))
+		more, err := change.RetryFor(m.d.RetryForMillis, int(m.s.queues.Settings().Share.MaxDeliveries))
 		if err != nil {
 			return errorf(Invalid, "%v", err)
 		}
@@ -309,14 +309,14 @@ func (m *queuePlanner) wanted(name string) string { return m.valueWith(m.wants, 
 
 // valueWith returns the value that a config would have if own were the queue's explicitly set configs.
 func (m *queuePlanner) valueWith(own map[string]string, name string) string {
-	return inner(m.s).ConfigValue(catalog.WithImplied(m.Before, m.d.Queue, own), name)
+	return m.s.queues.ConfigValue(catalog.WithImplied(m.Before, m.d.Queue, own), name)
 }
 
 // want sets a config, unless value is already its default. A value that another config implies is still set,
 // because that other config may change later. The overflow behaviour may also be set despite being the default,
 // because a policy would otherwise replace it.
 func (m *queuePlanner) want(name, value string) {
-	if m.wanted(name) != value || inner(m.s).ConfigValue(m.wants, name) != value || name == setting.Overflow && (m.layers.Policy[name] != "" || m.unlimited()) {
+	if m.wanted(name) != value || m.s.queues.ConfigValue(m.wants, name) != value || name == setting.Overflow && (m.layers.Policy[name] != "" || m.unlimited()) {
 		m.wants[name] = value
 	}
 }
@@ -337,7 +337,7 @@ func (m *queuePlanner) changes() (own, ofGroup []cluster.ConfigOp) {
 			continue
 		}
 		if before = m.valueWith(m.has, name); before == setting.ResetDeleted {
-			before = inner(m.s).ConfigValue(nil, name)
+			before = m.s.queues.ConfigValue(nil, name)
 		}
 		if before != m.wanted(name) {
 			m.made.Changes = append(m.made.Changes, queuewire.ConfigChange{Name: name, Before: before, After: m.wanted(name)})

@@ -31,13 +31,13 @@ func (m *queuePlanner) planStartOffsets(ctx context.Context, q *cluster.Queue, t
 		}
 		return nil
 	}
-	asking, cancel := inner(m.s).WhileExists(ctx, Entry{Log: t})
+	asking, cancel := m.s.queues.WhileExists(ctx, Entry{Log: t})
 	defer cancel()
-	offsets, skipped, err := inner(m.s).Offsets(asking, t, from)
-	if err != nil && inner(m.s).Image().TopicByID(t.ID) == nil {
+	offsets, skipped, err := m.s.queues.Offsets(asking, t, from)
+	if err != nil && m.s.queues.Image().TopicByID(t.ID) == nil {
 		return cluster.ErrChangedMeanwhile
 	}
-	if q.Start, q.StartEpochs = offsets, inner(m.s).LeaderEpochs(t); skipped > 0 {
+	if q.Start, q.StartEpochs = offsets, m.s.queues.LeaderEpochs(t); skipped > 0 {
 		m.note("the queue skips %s that topic %s has already; to get them, run: fanfold queue rewind %s --to beginning", units.Plural(skipped, "record"), t.Name, m.d.Args())
 	}
 	return err
@@ -64,7 +64,7 @@ func (m *queuePlanner) noteRisk(t *cluster.Topic) {
 			return
 		}
 	}
-	if has, usual := describeTopic(t).Replicas, inner(m.s).UsualReplicas(m.Before); has < usual && m.d.Replicas == 0 {
+	if has, usual := describeTopic(t).Replicas, m.s.queues.UsualReplicas(m.Before); has < usual && m.d.Replicas == 0 {
 		m.note("topic %s has %s of each partition, and that of a new queue would have %d; its jobs are less safe against the loss of a node", t.Name, units.Plural(int64(has), "replica"), usual)
 	}
 }
@@ -117,7 +117,7 @@ func (d *Declaration) from(image *cluster.Image) queuewire.Position {
 func (m *queuePlanner) noteRecords(ctx context.Context, t *cluster.Topic) {
 	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
-	if _, records, _ := inner(m.s).Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 {
+	if _, records, _ := m.s.queues.Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 {
 		m.note("%s of topic %s would become jobs; to begin without them, add: --from end", units.Plural(records, "record"), t.Name)
 	}
 }
@@ -131,7 +131,7 @@ func (m *queuePlanner) noteLostJobs(ctx context.Context, e Entry) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
-	if _, records, err := inner(m.s).Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 || err != nil {
+	if _, records, err := m.s.queues.Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); records > 0 || err != nil {
 		m.note("%s", lost)
 	}
 }

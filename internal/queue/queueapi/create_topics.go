@@ -23,7 +23,7 @@ import (
 // chooseDeadLetters sets the dead-letter target from the spec, or keeps the current target. If there is neither
 // and byDefault is set, the queue gets the default dead-letter topic.
 func (m *queuePlanner) chooseDeadLetters(ctx context.Context, byDefault bool) error {
-	d, prefix := &m.d, inner(m.s).Settings().Share.DeadLetterPrefix
+	d, prefix := &m.d, m.s.queues.Settings().Share.DeadLetterPrefix
 	_, named := d.Configs[setting.DeadLetters]
 	has, set := m.wants[setting.DeadLetters]
 	set = set && (has != "" || !d.SomeDeadLetters)
@@ -58,7 +58,7 @@ func (m *queuePlanner) chooseDeadLetters(ctx context.Context, byDefault bool) er
 
 // changesTarget reports whether the queue gets a new dead-letter target.
 func (m *queuePlanner) changesTarget() bool {
-	changes := func(name string) bool { return inner(m.s).ConfigValue(m.has, name) != m.wanted(name) }
+	changes := func(name string) bool { return m.s.queues.ConfigValue(m.has, name) != m.wanted(name) }
 	return m.made.DeadTopic != "" && (changes(setting.DeadLetters) || changes(setting.DeadLettersTo))
 }
 
@@ -66,7 +66,7 @@ func (m *queuePlanner) changesTarget() bool {
 // the target, because dead letters copy jobs between them.
 func (m *queuePlanner) checkTarget(ctx context.Context, name, kind, prefix string) error {
 	switch {
-	case kind == setting.ToRouter && !inner(m.s).DeadLetters.HasRouter():
+	case kind == setting.ToRouter && !m.s.queues.DeadLetters.HasRouter():
 		return refusal(kerr.InvalidConfig, "", "%s cannot be router, because no gateway of this node has one; choose queue or topic", setting.DeadLettersTo)
 	case kind == setting.ToRouter && m.d.TargetAllowed:
 		return nil
@@ -85,7 +85,7 @@ func (m *queuePlanner) checkTarget(ctx context.Context, name, kind, prefix strin
 		m.RestsOnGroup(e.Group)
 		return nil
 	}
-	switch image, err := inner(m.s).AllEntries(ctx); {
+	switch image, err := m.s.queues.AllEntries(ctx); {
 	case err != nil:
 		return err
 	case catalog.FirstOnTopic(image, name).Works():
@@ -139,7 +139,7 @@ func (m *queuePlanner) createTopic(name string, partitions int32, configs map[st
 	if err := m.allow(Queue{Topic: name}, OpCreate); err != nil {
 		return err
 	}
-	step, err := inner(m.s).NewTopic(m.Image, cluster.TopicSpec{
+	step, err := m.s.queues.NewTopic(m.Image, cluster.TopicSpec{
 		Name: name, Partitions: cmp.Or(partitions, -1), ReplicationFactor: int16(cmp.Or(m.d.Replicas, -1)), Configs: configs,
 	})
 	if err != nil {
@@ -200,7 +200,7 @@ func (m *queuePlanner) planResults() error {
 	if m.made.Existed && m.has[setting.KeepResults] == m.wants[setting.KeepResults] {
 		return nil
 	}
-	err := inner(m.s).PlanResultsTopic(m.Plan, m.d.Queue)
+	err := m.s.queues.PlanResultsTopic(m.Plan, m.d.Queue)
 	if t := queue.ResultsTopic(m.Image, m.d.Queue); t != nil && m.Before.Topic(t.Name) == nil {
 		m.made.Created = append(m.made.Created, describeTopic(t))
 	}

@@ -81,7 +81,7 @@ func (all *deadMemos) resize(k memoKey, m *deadMemo, bytes int) {
 // gets no turn (see Service.Turn) in time.
 func (s *Service) countDead(ctx context.Context, c Caller, holder Entry, most queuewire.Amount) *queuewire.DeadCounts {
 	k := memoKey{c.Principal, holder.Log.ID}
-	m := s.memos.get(k, inner(s).LeaderEpochs(holder.Log))
+	m := s.memos.get(k, s.queues.LeaderEpochs(holder.Log))
 	select {
 	case m.inUse <- struct{}{}:
 	case <-ctx.Done():

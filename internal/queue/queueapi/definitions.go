@@ -27,7 +27,7 @@ type (
 type Definitions struct{ image *cluster.Image }
 
 // Definitions returns this node's latest snapshot, which may lag behind other nodes.
-func (s *Service) Definitions() Definitions { return Definitions{inner(s).Image()} }
+func (s *Service) Definitions() Definitions { return Definitions{s.queues.Image()} }
 
 // Ancestry lists the topics from which a mirror's records were copied.
 type Ancestry = mirrorwire.Ancestry
@@ -38,28 +38,28 @@ func (d Definitions) Ancestry(topic string) Ancestry { return catalog.Ancestry(d
 // CatchUp returns a snapshot with every change that any node had confirmed before the call. In a cluster this
 // costs one replicated write, which concurrent callers share.
 func (s *Service) CatchUp(ctx context.Context) (Definitions, error) {
-	image, err := inner(s).CurrentImage(ctx)
+	image, err := s.queues.CurrentImage(ctx)
 	return Definitions{image}, classify(err, Unavailable)
 }
 
 // Recent waits until Definitions includes every change that Define has confirmed on any node. It usually returns
 // at once, so a gateway can call it before it routes each message. It fails if the metadata has no leader.
 func (s *Service) Recent(ctx context.Context) error {
-	return classify(inner(s).Recent(ctx), Unavailable)
+	return classify(s.queues.Recent(ctx), Unavailable)
 }
 
 // Spread extends the guarantee of Recent, on all nodes, to the metadata that this node has now. Define does this
 // for its own changes.
-func (s *Service) Spread(ctx context.Context) { inner(s).Spread(ctx) }
+func (s *Service) Spread(ctx context.Context) { s.queues.Spread(ctx) }
 
 // Changed returns a channel that is closed when a newer snapshot may be available. Call it before Definitions, so
 // that no change is missed.
-func (s *Service) Changed() <-chan struct{} { return inner(s).Changed() }
+func (s *Service) Changed() <-chan struct{} { return s.queues.Changed() }
 
 // ThisRun returns this node's id, and an Owner whose definitions are deleted when the node restarts or is removed.
 func (s *Service) ThisRun() (int32, Owner) {
-	id := inner(s).NodeID()
-	if n := inner(s).Image().Node(id); n != nil {
+	id := s.queues.NodeID()
+	if n := s.queues.Image().Node(id); n != nil {
 		return id, cluster.RunOwner(n)
 	}
 	return id, ""
@@ -112,7 +112,7 @@ func (d Definitions) TopicsFrom(name string) iter.Seq[*cluster.Topic] {
 }
 
 // Config returns a queue's effective configs, including the defaults.
-func (s *Service) Config(q Queue) configs.ShareGroupConfig { return inner(s).QueueConfig(q) }
+func (s *Service) Config(q Queue) configs.ShareGroupConfig { return s.queues.QueueConfig(q) }
 
 // Operation is a kind of call that needs permissions.
 type Operation = queue.Operation
@@ -171,7 +171,7 @@ func (s *Service) Define(ctx context.Context, c Caller, needs []Need, changes ..
 	}
 	ctx, stop := s.untilClose(ctx)
 	defer stop()
-	if version, err = inner(s).Define(ctx, changes); err == nil && len(needs) > 0 {
+	if version, err = s.queues.Define(ctx, changes); err == nil && len(needs) > 0 {
 		s.gate.Defined(c, changes)
 	}
 	return version, classify(err, Unavailable)

@@ -52,12 +52,12 @@ func (s *Service) Delete(ctx context.Context, c Caller, d Deletion) (*queuewire.
 	r := &removal{s: s, caller: c, d: d}
 	if err := queue.Replan(ctx, func() error { return r.attempt(ctx) }); err != nil {
 		if r.closing != nil {
-			_ = inner(s).Reopen(s.open, r.closing) // if this fails, any node reopens the queue shortly afterwards
+			_ = s.queues.Reopen(s.open, r.closing) // if this fails, any node reopens the queue shortly afterwards
 		}
 		return nil, classify(err, Unavailable)
 	}
 	if !d.DryRun {
-		inner(s).AwaitEffects(ctx, r.Plan)
+		s.queues.AwaitEffects(ctx, r.Plan)
 	}
 	return &r.deleted, nil
 }
@@ -80,9 +80,9 @@ type removal struct {
 // attempt tries the deletion once. It runs all checks before it closes the queue, so that a refused deletion does
 // not disturb clients, and repeats them afterwards.
 func (r *removal) attempt(ctx context.Context) (err error) {
-	image := inner(r.s).Image()
+	image := r.s.queues.Image()
 	if r.d.Topics != queuewire.KeepTopics {
-		if image, err = inner(r.s).AllEntries(ctx); err != nil {
+		if image, err = r.s.queues.AllEntries(ctx); err != nil {
 			return err
 		}
 	}
@@ -97,7 +97,7 @@ func (r *removal) attempt(ctx context.Context) (err error) {
 		if e, err = r.close(ctx, e); err != nil {
 			return err
 		}
-		image = inner(r.s).Image() // its topic may be gone by now
+		image = r.s.queues.Image() // its topic may be gone by now
 		if err := r.check(ctx, image, catalog.Of(image, e.Queue)); err != nil {
 			return err
 		}
@@ -110,11 +110,11 @@ func (r *removal) check(ctx context.Context, image *cluster.Image, e Entry) erro
 	if err := r.plan(ctx, image, e); err != nil || !e.Works() {
 		return err
 	}
-	ctx, cancel := inner(r.s).WhileExists(ctx, e)
+	ctx, cancel := r.s.queues.WhileExists(ctx, e)
 	defer cancel()
 	var err error
 	if r.d.IfEmpty && e.Sealed {
-		err = inner(r.s).AwaitSealed(ctx, e)
+		err = r.s.queues.AwaitSealed(ctx, e)
 	}
 	if err == nil {
 		r.deleted.Counts, err = r.s.checkConditions(ctx, &r.d, e)
@@ -129,7 +129,7 @@ func (r *removal) check(ctx context.Context, image *cluster.Image, e Entry) erro
 // if they are known.
 func (s *Service) checkConditions(ctx context.Context, d *Deletion, e Entry) (counts *Counts, _ error) {
 	if d.IfEmpty {
-		n, err := inner(s).Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group})
+		n, err := s.queues.Leases.Count(ctx, lease.Queue{Topic: e.Log, Group: e.Group})
 		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) { // a group that has not begun has no jobs
 			return nil, err
 		}
@@ -149,12 +149,12 @@ func (s *Service) checkConditions(ctx context.Context, d *Deletion, e Entry) (co
 // close marks the queue as closing, and returns its entry once all nodes know that.
 func (r *removal) close(ctx context.Context, e Entry) (Entry, error) {
 	if e.Closing && (e.Sealed || !r.d.IfEmpty) { // closing it again would make concurrent deletions restart each other
-		inner(r.s).Spread(ctx)
+		r.s.queues.Spread(ctx)
 		return e, nil
 	}
 	p := catalog.NewPlan(r.Before)
 	p.Add(&cluster.ChangeQueue{ID: e.ID, Version: e.Version, Closing: true, Sealed: r.d.IfEmpty})
-	if err := inner(r.s).Commit(ctx, p); err != nil {
+	if err := r.s.queues.Commit(ctx, p); err != nil {
 		return e, err
 	}
 	r.closing = p.Image.QueueByID(e.ID)
@@ -218,7 +218,7 @@ func (r *removal) plan(ctx context.Context, image *cluster.Image, e Entry) error
 
 // remove plans the deletion of one entry. It fails if members of the group still subscribe to the topic.
 func (r *removal) remove(ctx context.Context, e Entry, topicStays bool) error {
-	g, err := inner(r.s).SyncGroup(ctx, e.Group)
+	g, err := r.s.queues.SyncGroup(ctx, e.Group)
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (r *removal) remove(ctx context.Context, e Entry, topicStays bool) error {
 		r.deleted.GetsDeadLetters = true
 		ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 		defer cancel()
-		if ends, _, err := inner(r.s).Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); err == nil { // on an error, a later queue on this topic gets the old records too
+		if ends, _, err := r.s.queues.Offsets(ctx, e.Log, queuewire.Position{Kind: queuewire.AtEnd}); err == nil { // on an error, a later queue on this topic gets the old records too
 			r.NoteEnds(e.Log, ends)
 		}
 	}
@@ -243,7 +243,7 @@ func (r *removal) deletesTopics(of queuewire.Deletion) (bool, error) {
 		return false, nil
 	}
 	other, harm := catalog.Harm(r.Before, of)
-	allowed := inner(r.s).Settings().DeleteTopics
+	allowed := r.s.queues.Settings().DeleteTopics
 	switch {
 	case other == nil && allowed || r.d.Topics == queuewire.DeleteUnread:
 		return other == nil && allowed, nil
@@ -260,14 +260,14 @@ func (r *removal) deletesTopics(of queuewire.Deletion) (bool, error) {
 // already deleted.
 func (s *Service) Keep(ctx context.Context, e Entry) error {
 	return classify(queue.Replan(ctx, func() error {
-		if err := inner(s).Recent(ctx); err != nil {
+		if err := s.queues.Recent(ctx); err != nil {
 			return err
 		}
 		switch now := s.Definitions().Current(e); {
 		case !now.Works():
 			return noQueue(e.Key())
 		case now.Closing:
-			return inner(s).Reopen(ctx, now.Queue)
+			return s.queues.Reopen(ctx, now.Queue)
 		}
 		return nil
 	}), Unavailable)
@@ -282,7 +282,7 @@ func (s *Service) Reached(ctx context.Context, e Entry) error {
 		ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()
 		version := now.Version
-		if !inner(s).AwaitImage(ctx, func(image *cluster.Image) bool {
+		if !s.queues.AwaitImage(ctx, func(image *cluster.Image) bool {
 			now = Definitions{image}.Current(e)
 			return !now.Works() || now.Version != version
 		}) {

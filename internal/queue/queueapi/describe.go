@@ -43,7 +43,7 @@ func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) 
 		described.DeadCounts = s.countDead(ctx, c, e, *d.DeadCounts)
 	}
 	if d.PrivateCopies {
-		if described.PrivateCopies, err = inner(s).CopiesStayPrivate(ctx, e); err != nil {
+		if described.PrivateCopies, err = s.queues.CopiesStayPrivate(ctx, e); err != nil {
 			return none, classify(err, Unavailable)
 		}
 	}
@@ -68,7 +68,7 @@ const SendPatience = 200 * time.Millisecond
 func (s *Service) RecentWithin(ctx context.Context, maxWait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	_ = inner(s).Recent(ctx)
+	_ = s.queues.Recent(ctx)
 }
 
 // List returns a page of the queues that the caller may describe. A list for one topic fails if any of the topic's
@@ -85,12 +85,12 @@ func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page qu
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	if l.After != (Queue{}) && inner(s).Image().QueuesComplete() { // the first page has waited for the entries
+	if l.After != (Queue{}) && s.queues.Image().QueuesComplete() { // the first page has waited for the entries
 		s.RecentWithin(ctx, queue.ElectionWait)
-	} else if _, err := inner(s).AllEntries(ctx); err != nil {
+	} else if _, err := s.queues.AllEntries(ctx); err != nil {
 		return page, classify(err, Unavailable)
 	}
-	image := inner(s).Image()
+	image := s.queues.Image()
 	queues := image.QueuesFrom(cluster.QueueKey(l.After))
 	if l.Topic != "" {
 		queues = image.QueuesOfTopic(l.Topic)
@@ -140,11 +140,11 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 	for i, e := range entries {
 		d := &all[i]
 		d.Queue, d.ID, d.NoTopic = e.Key(), e.ID, !e.Works()
-		d.Paused, d.DeadLetters = setting.Of(setting.Paused).On(e.Configs), catalog.GetsDeadLetters(inner(s).Image(), e.Topic)
-		d.Mirror = inner(s).Image().IsMirror(e.Topic)
+		d.Paused, d.DeadLetters = setting.Of(setting.Paused).On(e.Configs), catalog.GetsDeadLetters(s.queues.Image(), e.Topic)
+		d.Mirror = s.queues.Image().IsMirror(e.Topic)
 		d.ConfigsHidden = want.Configs && !s.May(c, Need{queue.OpDescribeConfigs, d.Queue})
 		if want.Configs && !d.ConfigsHidden {
-			d.Configs = inner(s).DescribeConfigs(e, want.ConfigNames)
+			d.Configs = s.queues.DescribeConfigs(e, want.ConfigNames)
 		}
 		switch _, pushes := s.Definitions().Get(PushKey(d.Queue)); {
 		case !want.Workers && (!want.Counts || runs != nil):
@@ -154,7 +154,7 @@ func (s *Service) describe(ctx context.Context, c Caller, entries []Entry, want 
 			d.Push = s.stoppedSubscription(e)
 		}
 		if want.State {
-			requests = append(requests, func() { d.State = inner(s).GroupState(ctx, electing, e.Group) })
+			requests = append(requests, func() { d.State = s.queues.GroupState(ctx, electing, e.Group) })
 		}
 		if !want.Counts || !e.Works() {
 			continue
@@ -183,7 +183,7 @@ func (s *Service) describeStalls(ctx context.Context, entries []Entry, all []que
 	for i, e := range entries {
 		groups[i] = e.Group
 	}
-	stops := inner(s).Adviser.Stops(ctx, groups)
+	stops := s.queues.Adviser.Stops(ctx, groups)
 	for i, e := range entries {
 		all[i].Stall = stops[e.Key()].Stall
 		all[i].Stuck = stops[e.Key()].Stuck
@@ -194,17 +194,17 @@ func (s *Service) describeStalls(ctx context.Context, entries []Entry, all []que
 func (s *Service) describePartition(ctx, electing context.Context, e Entry, of queuewire.RunsOf) queuewire.Partition {
 	k := share.Key{Group: e.Group, Topic: e.Log.ID, Partition: of.Partition}
 	p := queuewire.Partition{Partition: of.Partition, Start: -1}
-	err := inner(s).AwaitElection(electing, k)
+	err := s.queues.AwaitElection(electing, k)
 	if err == nil {
 		var at queue.Progress
-		at, err = inner(s).Progress(ctx, k)
+		at, err = s.queues.Progress(ctx, k)
 		p.Start = at.Start
 	}
 	if p.Start >= 0 {
 		most := int(min(max(of.Most, 0), queuewire.MostRuns))
 		if of.Due {
-			p.View, err = inner(s).Due(ctx, k, most)
-		} else if p.View, err = inner(s).ListRuns(ctx, k, max(of.From, 0), most, of.Listing); err == nil && most > 0 {
+			p.View, err = s.queues.Due(ctx, k, most)
+		} else if p.View, err = s.queues.ListRuns(ctx, k, max(of.From, 0), most, of.Listing); err == nil && most > 0 {
 			err = s.nameWorkers(ctx, e, &p, most)
 		}
 	}

@@ -27,11 +27,11 @@ func (m *Message) checkID() error {
 // named after the topic. A repeated publish falls back to another queue on the topic, so that the caller gets the
 // name of the job that runs there.
 func (s *Service) dedupGroup(topic string, messages []Message) string {
-	if inner(s).Deduplicates(Queue{Topic: topic, Group: topic}) {
+	if s.queues.Deduplicates(Queue{Topic: topic, Group: topic}) {
 		return topic
 	}
 	if len(messages) > 0 && messages[0].Repeated {
-		for q := range inner(s).Image().QueuesOfTopic(topic) {
+		for q := range s.queues.Image().QueuesOfTopic(topic) {
 			return q.Group
 		}
 	}

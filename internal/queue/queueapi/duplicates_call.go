@@ -35,7 +35,7 @@ func (s *Service) FindDuplicates(ctx context.Context, c Caller, ask queuewire.Fi
 	if err != nil {
 		return found, err
 	}
-	if !inner(s).Deduplicates(q) {
+	if !s.queues.Deduplicates(q) {
 		found.Disabled = s.Definitions().Queue(q).Works() || !s.anyQueueDeduplicates(ask.Topic)
 		return found, nil
 	}
@@ -53,8 +53,8 @@ func (s *Service) FindDuplicates(ctx context.Context, c Caller, ask queuewire.Fi
 // anyQueueDeduplicates reports whether any queue on a topic deduplicates. If one does, and no queue is named after
 // the topic, FindDuplicates cannot rule out that a record is a duplicate.
 func (s *Service) anyQueueDeduplicates(topic string) bool {
-	for q := range inner(s).Image().QueuesOfTopic(topic) {
-		if inner(s).Deduplicates(Queue{Topic: topic, Group: q.Group}) {
+	for q := range s.queues.Image().QueuesOfTopic(topic) {
+		if s.queues.Deduplicates(Queue{Topic: topic, Group: q.Group}) {
 			return true
 		}
 	}
@@ -75,7 +75,7 @@ func (v *callerView) firstsOf(ctx context.Context, t *cluster.Topic, records []q
 			return nil, err
 		}
 		firsts := slices.Clone(stored)
-		if err := inner(v.s).FindFirsts(ctx, t.Name, t.ID, firsts); err != nil {
+		if err := v.s.queues.FindFirsts(ctx, t.Name, t.ID, firsts); err != nil {
 			return nil, err
 		}
 		for i := range stored {

@@ -28,7 +28,7 @@ func (s *Service) LastHour(ctx context.Context, c Caller, group string) (h Hour,
 	if err := s.Allow(c, need); err != nil {
 		return h, err
 	}
-	h.Points, h.Silent = inner(s).Adviser.LastHour(ctx, group)
+	h.Points, h.Silent = s.queues.Adviser.LastHour(ctx, group)
 	return h, nil
 }
 
@@ -40,7 +40,7 @@ func (s *Service) ActiveGroups(ctx context.Context, c Caller) (visible map[strin
 		return nil, nil, err
 	}
 	defer s.calls.Done()
-	all, silent := inner(s).Adviser.ActiveGroups(ctx)
+	all, silent := s.queues.Adviser.ActiveGroups(ctx)
 	visible = map[string]*advice.Advice{}
 	for i := range all {
 		if s.gate.May(c, queue.OpDescribeGroup, "", all[i].Group) {

@@ -41,22 +41,15 @@ type Round struct {
 type Holder struct {
 	s      *Service
 	entry  Entry
-	holder leaseHolder
+	holder *lease.Holder
 	again  chan struct{} // a polling timer that Ready returns while awaitsMember is true
 	// waiting measures idle time, from the first round that asks for jobs until a round gets jobs or the demand ends.
 	waiting *register.Wait
 }
 
-// leaseHolder is a *lease.Holder. It is an interface for the reason given at inner.
-type leaseHolder interface {
-	Ready() <-chan struct{}
-	Rest()
-	Round(ctx context.Context, settlements []Settlement, d Demand) (lease.Round, error)
-}
-
 // NewHolder returns a Holder without jobs. It is bound to this queue, and does not follow a later queue with the same name.
 func (s *Service) NewHolder(e Entry) *Holder {
-	return &Holder{s: s, entry: e, holder: inner(s).Leases.NewHolder(lease.Queue{Topic: e.Log, Group: e.Group})}
+	return &Holder{s: s, entry: e, holder: s.queues.Leases.NewHolder(lease.Queue{Topic: e.Log, Group: e.Group})}
 }
 
 // Ready returns a channel that is closed when jobs may be ready. Call Round or Rest soon after that.
@@ -76,7 +69,7 @@ func (h *Holder) Rest() {
 
 func (h *Holder) beginWait() {
 	if h.waiting == nil {
-		h.waiting = inner(h.s).Register.BeginWait(WorkplaceOf(h.entry))
+		h.waiting = h.s.queues.Register.BeginWait(WorkplaceOf(h.entry))
 	}
 }
 

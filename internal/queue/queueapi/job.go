@@ -41,7 +41,7 @@ func (v *callerView) OtherStates(ctx context.Context, name queuewire.JobName, gr
 		return nil, false
 	}
 	defer end()
-	image, others := inner(s).Image(), -1
+	image, others := s.queues.Image(), -1
 	var entries []Entry
 	for q := range image.QueuesOfTopic(name.Topic) {
 		others++
@@ -79,7 +79,7 @@ func (s *Service) ChangeJob(ctx context.Context, c Caller, call *queuewire.JobCa
 	if most := queuewire.MaxDelay.Milliseconds(); req.DelayMillis < 0 || req.DelayMillis > most || req.AtMillis > s.Now().UnixMilli()+most {
 		return state, false, errDelay
 	}
-	state, changed, err = inner(s).ChangeJob(ctx, req)
+	state, changed, err = s.queues.ChangeJob(ctx, req)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return state, false, errorf(Conflict, "job %s cannot be changed: %s; start a worker first", call.Name, notBegun)
 	}
@@ -125,7 +125,7 @@ func (s *Service) queueOfJob(ctx context.Context, c Caller, q Queue, partition i
 }
 
 func (s *Service) jobStates(ctx context.Context, e Entry, partition int32, offsets []int64) ([]queuewire.JobState, error) {
-	states, err := inner(s).JobStates(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, offsets)
+	states, err := s.queues.JobStates(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, offsets)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return slices.Repeat([]queuewire.JobState{{Group: e.Group, WaitsFor: notBegun}}, len(offsets)), nil
 	}
@@ -142,7 +142,7 @@ func (s *Service) nameJobWorkers(ctx context.Context, e Entry, partition int32, 
 	for i := range states {
 		runs[i] = queuewire.Run{First: offsets[i], Last: offsets[i], State: states[i].State, Member: states[i].Member}
 	}
-	for i, run := range register.NameRuns(runs, inner(s).WorkersWithJobs(ctx, []Workplace{place}, partition).Workers[place]) {
+	for i, run := range register.NameRuns(runs, s.queues.WorkersWithJobs(ctx, []Workplace{place}, partition).Workers[place]) {
 		states[i].Worker = run.Worker
 	}
 }
@@ -161,5 +161,5 @@ func (v *callerView) RestoreHistories(ctx context.Context, q Queue, partition in
 	if !e.Works() {
 		return asJobsFailure(noQueue(q))
 	}
-	return asJobsFailure(inner(v.s).RestoreHistories(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, histories))
+	return asJobsFailure(v.s.queues.RestoreHistories(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, histories))
 }

@@ -67,7 +67,7 @@ func (s *Service) awaitEnding(ctx context.Context, c Caller, call *queuewire.Job
 			return nil, err
 		}
 		key := share.Key{Group: e.Group, Topic: e.Log.ID, Partition: call.Name.Partition}
-		if inner(s).AwaitJobEnd(parking, key, call.Name.Offset, time.Until(deadline)) {
+		if s.queues.AwaitJobEnd(parking, key, call.Name.Offset, time.Until(deadline)) {
 			job, err := s.lookUpEnding(ctx, c, call)
 			if err == nil && job.Ending != "" || err != nil && ErrorOf(err, Unavailable).Kind != Unavailable {
 				return job, err
@@ -104,16 +104,16 @@ func (s *Service) lookUpEnding(ctx context.Context, c Caller, call *queuewire.Jo
 }
 
 // KeepsResults reports whether the workers of a queue should report results.
-func (s *Service) KeepsResults(q Queue) bool { return inner(s).KeepResultsMillis(q) > 0 }
+func (s *Service) KeepsResults(q Queue) bool { return s.queues.KeepResultsMillis(q) > 0 }
 
-func (v *callerView) KeepResultsMillis(q Queue) int64 { return inner(v.s).KeepResultsMillis(q) }
+func (v *callerView) KeepResultsMillis(q Queue) int64 { return v.s.queues.KeepResultsMillis(q) }
 
 func (v *callerView) Result(ctx context.Context, name queuewire.JobName, group string) (*results.Record, error) {
-	return inner(v.s).FindResult(ctx, name, group)
+	return v.s.queues.FindResult(ctx, name, group)
 }
 
 func (v *callerView) ResultsTopic(q Queue) string {
-	if t := queue.ResultsTopic(inner(v.s).Image(), q); t != nil {
+	if t := queue.ResultsTopic(v.s.queues.Image(), q); t != nil {
 		return t.Name
 	}
 	return ""

@@ -163,7 +163,7 @@ func awaitsMember(e Entry) bool {
 // GiveBack releases jobs that could not be sent to the client. Their deliveries do not count as attempts. If the
 // release fails, their leases expire.
 func (s *Service) GiveBack(ctx context.Context, q Queue, jobs []Job) {
-	if t := inner(s).Image().Topic(q.Topic); t != nil && len(jobs) > 0 && s.begin() == nil {
+	if t := s.queues.Image().Topic(q.Topic); t != nil && len(jobs) > 0 && s.begin() == nil {
 		defer s.calls.Done()
 		s.settleAll(ctx, lease.Queue{Topic: t, Group: q.Group, ID: s.Definitions().Queue(q).ReceiptID()}, jobs, Outcome{Verdict: Return})
 	}
@@ -174,7 +174,7 @@ func (s *Service) settleAll(ctx context.Context, q lease.Queue, jobs []Job, o Ou
 	for i := range jobs {
 		receipts[i] = jobs[i].Receipt
 	}
-	inner(s).Leases.Settle(context.WithoutCancel(ctx), q, receipts, o)
+	s.queues.Leases.Settle(context.WithoutCancel(ctx), q, receipts, o)
 }
 
 // Settle applies an outcome to the jobs of receipts, and returns when that is stored. Unless the whole
@@ -201,7 +201,7 @@ func (s *Service) Settle(ctx context.Context, c Caller, q Queue, receipts []stri
 	if err != nil {
 		return nil, err
 	}
-	if o.Verdict == ExtendNotAlone && !inner(s).WithdrawsAlone() {
+	if o.Verdict == ExtendNotAlone && !s.queues.WithdrawsAlone() {
 		return nil, errNotAloneLevel
 	}
 	errs := s.settleAs(ctx, c, q, from, receipts, s.fitOutcome(o))
@@ -224,7 +224,7 @@ func (s *Service) Count(ctx context.Context, c Caller, q Queue) (Counts, error) 
 	}
 	ctx, stop := s.untilClose(ctx)
 	defer stop()
-	counts, err := inner(s).Leases.Count(ctx, from)
+	counts, err := s.queues.Leases.Count(ctx, from)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		if awaitsMember(s.Definitions().Queue(q)) {
 			return Counts{}, nil

@@ -134,7 +134,7 @@ func (v *callerView) topic(ctx context.Context, name string, configs bool) (*clu
 	if err := v.s.Allow(v.c, need); err != nil {
 		return nil, err
 	}
-	t, err := inner(v.s).Topic(ctx, name)
+	t, err := v.s.queues.Topic(ctx, name)
 	if err == nil && t == nil {
 		return nil, refusal(kerr.UnknownTopicOrPartition, "", "topic %q does not exist; create it first", name)
 	}
@@ -157,7 +157,7 @@ func (v *callerView) measure(ctx context.Context, f *jobs.Facts, want jobs.Want)
 			var err error
 			if i < len(f.Partitions) && f.Partitions[i].Failure != nil {
 				err = f.Partitions[i].Failure
-			} else if err = inner(v.s).AwaitElection(electing, share.Key{Topic: f.Log.ID, Partition: int32(i)}); err == nil {
+			} else if err = v.s.queues.AwaitElection(electing, share.Key{Topic: f.Log.ID, Partition: int32(i)}); err == nil {
 				err = v.measurePartition(ctx, f.Log, int32(i), want)
 			}
 			if err != nil {
@@ -169,11 +169,11 @@ func (v *callerView) measure(ctx context.Context, f *jobs.Facts, want jobs.Want)
 }
 
 func (v *callerView) measurePartition(ctx context.Context, log *jobs.Log, number int32, want jobs.Want) error {
-	end, size, err := inner(v.s).Offset(ctx, log.ID, number, queuewire.Position{Kind: queuewire.AtEnd})
+	end, size, err := v.s.queues.Offset(ctx, log.ID, number, queuewire.Position{Kind: queuewire.AtEnd})
 	p := &log.Partitions[number]
 	p.Start, p.End = end-size, end
 	if err == nil && want.Time != nil {
-		p.AtTime, _, err = inner(v.s).Offset(ctx, log.ID, number, queuewire.Position{Kind: queuewire.AtTime, N: *want.Time})
+		p.AtTime, _, err = v.s.queues.Offset(ctx, log.ID, number, queuewire.Position{Kind: queuewire.AtTime, N: *want.Time})
 	}
 	if err == nil && want.Committed { // only a fetch returns the last stable offset; the caller needs no read permission to learn it
 		var fetched jobs.Fetched
@@ -222,7 +222,7 @@ func (v *callerView) Read(ctx context.Context, f jobs.Fetch) (jobs.Fetched, erro
 func (v *callerView) storageFailure(ctx context.Context, f jobs.Fetch) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if _, err := inner(v.s).DeadLetterSources(ctx, share.Key{Topic: f.Log.ID, Partition: f.Partition}, f.Offset, f.Offset); err != nil && ctx.Err() == nil {
+	if _, err := v.s.queues.DeadLetterSources(ctx, share.Key{Topic: f.Log.ID, Partition: f.Partition}, f.Offset, f.Offset); err != nil && ctx.Err() == nil {
 		return ErrorOf(err, Unavailable).Text
 	}
 	return "its disk or tiered storage is failing; the cluster's status shows why"
@@ -256,7 +256,7 @@ func (v *callerView) fetch(ctx context.Context, c Caller, f jobs.Fetch) (fetched
 				return fetched, err
 			}
 		}
-		if moved && inner(v.s).Image().TopicByID(f.Log.ID) == nil {
+		if moved && v.s.queues.Image().TopicByID(f.Log.ID) == nil {
 			return fetched, kerr.UnknownTopicID
 		} else if moved {
 			leaderless += pause
@@ -303,7 +303,7 @@ func (v *callerView) checkBegun(ctx context.Context, q Queue, t *cluster.Topic, 
 			continue
 		}
 		checked[span.Partition] = true
-		at, err := inner(v.s).Progress(ctx, share.Key{Group: q.Group, Topic: t.ID, Partition: span.Partition})
+		at, err := v.s.queues.Progress(ctx, share.Key{Group: q.Group, Topic: t.ID, Partition: span.Partition})
 		if err != nil {
 			return err
 		} else if at.Start < 0 {
@@ -316,7 +316,7 @@ func (v *callerView) checkBegun(ctx context.Context, q Queue, t *cluster.Topic, 
 // Publish accepts everything that a Kafka producer may publish, including headers that Service.Publish refuses.
 func (v *callerView) Publish(ctx context.Context, to *jobs.Log, records []*kgo.Record) []error {
 	p := publishing{
-		queues: inner(v.s), copies: v.s.Memory.copies, topic: inner(v.s).Image().TopicByID(to.ID), redriven: records[0].Timestamp.UnixMilli(),
+		queues: v.s.queues, copies: v.s.Memory.copies, topic: v.s.queues.Image().TopicByID(to.ID), redriven: records[0].Timestamp.UnixMilli(),
 		messages: make([]Message, len(records)), results: make([]Published, len(records)),
 	}
 	byPartition, bytes := map[int32][]int{}, 0

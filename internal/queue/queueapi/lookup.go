@@ -80,7 +80,7 @@ func (s *Service) CatchUpWith(ctx context.Context, n Name) error {
 	if !hasGroup || checkNames(q) != nil {
 		q = n.Queue()
 	}
-	_, _, err := inner(s).Find(ctx, q)
+	_, _, err := s.queues.Find(ctx, q)
 	return classify(err, Unavailable)
 }
 
@@ -92,7 +92,7 @@ func (s *Service) Find(ctx context.Context, c Caller, q Queue) (Entry, error) {
 	if err := s.Allow(c, Need{OpCount, q}); err != nil {
 		return Entry{}, err
 	}
-	e, image, err := inner(s).Find(ctx, q)
+	e, image, err := s.queues.Find(ctx, q)
 	if err == nil && e.Queue == nil {
 		return e, s.missing(c, image, q)
 	}
@@ -121,7 +121,7 @@ func (s *Service) resolveQueue(ctx context.Context, q Queue) (lease.Queue, error
 	e := s.Definitions().Queue(q)
 	if !e.Works() {
 		var err error
-		if e, _, err = inner(s).Find(ctx, q); err != nil {
+		if e, _, err = s.queues.Find(ctx, q); err != nil {
 			return lease.Queue{}, errorf(Unavailable, "look for %s: %v; try again", q, err)
 		}
 	}

@@ -176,4 +176,4 @@ const JSONCost = 64
 type Parked = queue.Parked
 
 // Park moves b to disk. It returns nil if the data cannot be written.
-func (s *Service) Park(b []byte) *Parked { return inner(s).Park(b) }
+func (s *Service) Park(b []byte) *Parked { return s.queues.Park(b) }

@@ -13,7 +13,7 @@ type awaitedHosts struct {
 // AwaitsRoutes returns an error while a promotion may still bring bindings or subscriptions to a virtual host. In a failover,
 // publishers often reach the standby before the operator promotes it, so a message without a route must not be confirmed.
 func (s *Service) AwaitsRoutes(virtualHost string) error {
-	image := inner(s).Image()
+	image := s.queues.Image()
 	known := s.awaited.Load()
 	if known == nil || known.index != image.Index() {
 		known = &awaitedHosts{image.Index(), catalog.HostsAwaitingPromotion(image)}

@@ -26,7 +26,7 @@ type (
 // whose bindings also bring them messages other than that queue's dead letters.
 func (s *Service) SetRouter(r Router, routedTo func(Caller, Queue) []string, boundElsewhere func(Queue) []string) {
 	s.boundElsewhere.Store(&boundElsewhere)
-	inner(s).DeadLetters.SetRouter(r)
+	s.queues.DeadLetters.SetRouter(r)
 	s.routedTo.Store(&routedTo)
 }
 
@@ -37,46 +37,46 @@ const DelayHost = catalog.DelayHost
 func IsDelayQueue(e Entry) bool { return queue.IsDelayQueue(e) }
 
 // SetKeepsPlace sets the function that selects the queues in which a failing job never moves to the back. keeps must not block.
-func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { inner(s).SetKeepsPlace(keeps) }
+func (s *Service) SetKeepsPlace(keeps func(Queue) bool) { s.queues.SetKeepsPlace(keeps) }
 
 // RoutedByBroker returns the Pass for messages that the broker itself publishes, such as dead letters. Permissions
 // were checked when their route was defined.
 func (s *Service) RoutedByBroker() Pass { return Pass{s} }
 
 // Alive reports whether a node is reachable.
-func (s *Service) Alive(node int32) bool { return inner(s).Alive(node) }
+func (s *Service) Alive(node int32) bool { return s.queues.Alive(node) }
 
 // HasLeader reports whether a partition of a queue has a reachable leader. The queue must have a topic.
 func (s *Service) HasLeader(e Entry, partition int32) bool {
-	return inner(s).HasLeader(e.Log.ID, partition)
+	return s.queues.HasLeader(e.Log.ID, partition)
 }
 
 // Leader returns the node that leads a partition of a queue, or a negative number. The queue must have a topic.
-func (s *Service) Leader(e Entry, partition int32) int32 { return inner(s).Leader(e.Log.ID, partition) }
+func (s *Service) Leader(e Entry, partition int32) int32 { return s.queues.Leader(e.Log.ID, partition) }
 
 // OtherNodes returns the other reachable nodes, in ascending order.
-func (s *Service) OtherNodes() []int32 { return inner(s).OtherNodes() }
+func (s *Service) OtherNodes() []int32 { return s.queues.OtherNodes() }
 
 // NumNodes returns how many nodes the cluster has, including unreachable ones.
-func (s *Service) NumNodes() int { return len(inner(s).Image().Nodes()) }
+func (s *Service) NumNodes() int { return len(s.queues.Image().Nodes()) }
 
 // HasNode reports whether a node belongs to the cluster.
-func (s *Service) HasNode(id int32) bool { return inner(s).Image().Node(id) != nil }
+func (s *Service) HasNode(id int32) bool { return s.queues.Image().Node(id) != nil }
 
 // AnswerGateways sets the handler of the calls between AMQP gateways.
-func (s *Service) AnswerGateways(h peercall.Handler) { inner(s).AnswerGateways(h) }
+func (s *Service) AnswerGateways(h peercall.Handler) { s.queues.AnswerGateways(h) }
 
 // AskGateway sends a request to the handler of another node, once.
 func (s *Service) AskGateway(ctx context.Context, node int32, request []byte) ([]byte, error) {
-	return inner(s).AskGateway(ctx, node, request)
+	return s.queues.AskGateway(ctx, node, request)
 }
 
 // AnswerConsoles sets the function that answers AskConsoles. It must not block.
 func (s *Service) AnswerConsoles(answer func(request []byte) ([]byte, error)) {
-	inner(s).AnswerConsoles(answer)
+	s.queues.AnswerConsoles(answer)
 }
 
 // AskConsoles sends a request to the other nodes' consoles, and returns the responses that arrive before ctx ends.
 func (s *Service) AskConsoles(ctx context.Context, request []byte) [][]byte {
-	return inner(s).AskConsoles(ctx, request)
+	return s.queues.AskConsoles(ctx, request)
 }

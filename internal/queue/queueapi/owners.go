@@ -34,12 +34,12 @@ func (s *Service) Charged(c Caller, changes ...Change) []Change {
 
 // RunAs returns a caller as the owner of a push, a subscription or a schedule.
 func (s *Service) RunAs(c Caller) *cluster.RunAs {
-	return inner(s).Image().RunAs(c.Principal, c.Address.Addr())
+	return s.queues.Image().RunAs(c.Principal, c.Address.Addr())
 }
 
 // Stopped returns an error if the push, subscription or schedule with this key may no longer run on behalf of its owner.
 func (s *Service) Stopped(d Definitions, key string) error {
-	return classify(inner(s).Stopped(d.image, key), Denied)
+	return classify(s.queues.Stopped(d.image, key), Denied)
 }
 
 // Revives reports whether declaring stopped work again makes the caller its owner. That requires the caller to
@@ -52,13 +52,13 @@ func (s *Service) Revives(d Definitions, c Caller, key string) bool {
 
 // AdmitWork returns the error of Stopped, or else how long the work must pause because of its owner's quota.
 func (s *Service) AdmitWork(key string) (pause time.Duration, _ error) {
-	pause, err := inner(s).AdmitWork(key, 0)
+	pause, err := s.queues.AdmitWork(key, 0)
 	return pause, classify(err, Denied)
 }
 
 // ChargeWork charges a job to the quota of the user who owns a definition.
 func (s *Service) ChargeWork(key string, j *Job) {
-	inner(s).ChargeWork(key, sizeOf(j.Key, j.Value, j.Headers))
+	s.queues.ChargeWork(key, sizeOf(j.Key, j.Value, j.Headers))
 }
 
 // OwnerText formats an owner for display. It returns "" for nil.
@@ -88,7 +88,7 @@ func (s *Service) wouldStop(ctx context.Context, c Caller, change *queuewire.Rig
 		return stops, err
 	}
 	s.RecentWithin(ctx, queue.ElectionWait)
-	image := inner(s).Image()
+	image := s.queues.Image()
 	after, deleted := rulesAfter(image, change), map[string]bool{}
 	for _, name := range change.DeletedUsers {
 		deleted[principal.User(name).String()] = true
@@ -98,7 +98,7 @@ func (s *Service) wouldStop(ctx context.Context, c Caller, change *queuewire.Rig
 	}
 	for w := range queue.AllOwnedWork(image) {
 		losesAccount := w.Owner().Account == cluster.StoredAccount && deleted[w.Owner().Principal]
-		if !losesAccount && inner(s).Runs(w, after) || !inner(s).Runs(w, image.ACLs()) {
+		if !losesAccount && s.queues.Runs(w, after) || !s.queues.Runs(w, image.ACLs()) {
 			continue
 		}
 		stops.Total++

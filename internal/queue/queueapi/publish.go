@@ -136,7 +136,7 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 		return nil, err
 	}
 	defer s.calls.Done()
-	p := publishing{queues: inner(s), copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
+	p := publishing{queues: s.queues, copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
 	p.dedupGroup = s.dedupGroup(topic, messages)
 	byPartition := p.assignPartitions(s.anyPartition(t))
 	var wg sync.WaitGroup
@@ -162,18 +162,18 @@ func (s *Service) AwaitLeader(ctx context.Context, topic string) error {
 	if t == nil {
 		return nil
 	}
-	return classify(inner(s).AwaitLeader(ctx, t.ID, s.anyPartition(t)), Unavailable)
+	return classify(s.queues.AwaitLeader(ctx, t.ID, s.anyPartition(t)), Unavailable)
 }
 
 // MaxMessageBytes returns the max.message.bytes of a topic, or the default if there is no such topic.
-func (s *Service) MaxMessageBytes(topic string) int64 { return inner(s).MaxMessageBytes(topic) }
+func (s *Service) MaxMessageBytes(topic string) int64 { return s.queues.MaxMessageBytes(topic) }
 
 // anyPartition returns the partition for the messages of one call that have no key. It is chosen at
 // random, and those without a leader are skipped.
 func (s *Service) anyPartition(t *cluster.Topic) (number int32) {
 	first := rand.N(len(t.Partitions))
 	for i := range t.Partitions {
-		if number = int32((first + i) % len(t.Partitions)); inner(s).HasLeader(t.ID, number) {
+		if number = int32((first + i) % len(t.Partitions)); s.queues.HasLeader(t.ID, number) {
 			break
 		}
 	}

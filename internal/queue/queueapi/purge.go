@@ -32,19 +32,19 @@ func (s *Service) purge(ctx context.Context, c Caller, p queuewire.Purge, needs 
 	}
 	q, err := s.resolveQueue(ctx, p.Queue)
 	if err != nil && s.Definitions().Queue(p.Queue).Queue == nil && ErrorOf(err, Unavailable).Kind == NotFound {
-		return none, s.missing(c, inner(s).Image(), p.Queue)
+		return none, s.missing(c, s.queues.Image(), p.Queue)
 	} else if err != nil {
 		return none, err
 	}
 	// Counting also makes the leaders read ahead, so that they know which records are duplicates or have expired.
-	n, err := inner(s).Leases.Count(ctx, q)
+	n, err := s.queues.Leases.Count(ctx, q)
 	before := queuewire.Purged{Jobs: n.Ready + n.Delayed + n.Blocked, Locked: n.Locked}
 	if err != nil || p.DryRun {
 		return before, classify(err, Unavailable)
 	}
 	each := make([]queuewire.Purged, len(q.Topic.Partitions))
 	err = eachPartition(q, func(k share.Key) (err error) {
-		each[k.Partition], err = inner(s).Purge(ctx, k, 0, math.MaxInt64)
+		each[k.Partition], err = s.queues.Purge(ctx, k, 0, math.MaxInt64)
 		return err
 	})
 	s.gate.Purged(c, p.Queue, len(q.Topic.Partitions), err)
@@ -87,7 +87,7 @@ func (s *Service) Clear(ctx context.Context, c Caller, q Queue) error {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	err = eachPartition(from, func(k share.Key) error { return inner(s).Clear(ctx, k) })
+	err = eachPartition(from, func(k share.Key) error { return s.queues.Clear(ctx, k) })
 	s.gate.Purged(c, q, len(from.Topic.Partitions), err)
 	return classify(err, Unavailable)
 }

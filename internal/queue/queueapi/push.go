@@ -75,13 +75,13 @@ func (d Definitions) PushTarget(q Queue) (t PushTarget) {
 // URL that is not allowed.
 func (s *Service) SetPusher(check func(url string) error, status func(queuewire.PushQuestion) queuewire.PushStatus) {
 	s.checkPushURL = check
-	inner(s).SetPusher(status)
+	s.queues.SetPusher(status)
 }
 
 // PushesHere reports whether this node has to post the jobs of a queue.
 func (s *Service) PushesHere(q Queue) bool {
 	e := s.Definitions().Queue(q)
-	return e.Works() && inner(s).PushNode(e.Log) == inner(s).NodeID()
+	return e.Works() && s.queues.PushNode(e.Log) == s.queues.NodeID()
 }
 
 // checkPush validates push settings without looking at the existing queue. It authorizes the caller first, so that
@@ -209,8 +209,8 @@ func (s *Service) describePush(ctx context.Context, c Caller, e Entry) *queuewir
 	}
 	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
-	at := inner(s).PushNode(e.Log)
-	status, err := inner(s).AskPusher(ctx, at, queuewire.PushQuestion{Queue: e.Key()})
+	at := s.queues.PushNode(e.Log)
+	status, err := s.queues.AskPusher(ctx, at, queuewire.PushQuestion{Queue: e.Key()})
 	if status.Problem+status.Notice != "" && !s.Config(e.Key()).Paused { // the report may be stale, because the pusher is not told of a cancel or a purge
 		if n := s.roughCount(ctx, e); n != nil && n.Ready+n.Locked+n.Delayed+n.Blocked == 0 {
 			status.Problem = ""

@@ -36,7 +36,7 @@ func (m *queuePlanner) resumePush(ctx context.Context, e Entry) {
 func (m *queuePlanner) notifyPusher(ctx context.Context, e Entry) {
 	ctx, cancel := context.WithTimeout(ctx, roughCountTimeout)
 	defer cancel()
-	if _, err := inner(m.s).AskPusher(ctx, inner(m.s).PushNode(e.Log), queuewire.PushQuestion{Queue: e.Key(), Resume: true}); err != nil {
+	if _, err := m.s.queues.AskPusher(ctx, m.s.queues.PushNode(e.Log), queuewire.PushQuestion{Queue: e.Key(), Resume: true}); err != nil {
 		m.note("the node that posts its jobs is not responding, so they may keep waiting for their next attempts; resume it again")
 	} else if len(m.made.Changes) == 0 {
 		m.note("its jobs that were waiting for another attempt are posted now")
@@ -61,7 +61,7 @@ func (m *queuePlanner) resumeCutOff(ctx context.Context, e Entry, pushes bool) {
 	case n.CutOff == 0:
 	case wasPaused:
 		m.note("the requests for %s were cut off, so the wait for the push timeout continues; if the handlers have ended, resume it again", cutOff)
-	case inner(m.s).Leases.EndCutOffWaits(ctx, lease.Queue{Topic: e.Log, Group: e.Group}) != nil:
+	case m.s.queues.Leases.EndCutOffWaits(ctx, lease.Queue{Topic: e.Log, Group: e.Group}) != nil:
 		m.note("the requests for %s were cut off, and that wait could not be ended; resume it again", cutOff)
 	default:
 		m.note("the wait has ended for %s whose requests were cut off", cutOff)
@@ -82,5 +82,5 @@ func (s *Service) EndWaits(ctx context.Context, c Caller, q Queue) error {
 	if err != nil {
 		return err
 	}
-	return classify(inner(s).Leases.EndWaits(ctx, from), Unavailable)
+	return classify(s.queues.Leases.EndWaits(ctx, from), Unavailable)
 }

@@ -39,7 +39,7 @@ func (s *Service) Reconfigure(ctx context.Context, base Definitions, changes []R
 	if err := s.commit(ctx, Itself(""), p); err != nil {
 		return classify(err, Unavailable)
 	}
-	inner(s).AwaitEffects(ctx, p)
+	s.queues.AwaitEffects(ctx, p)
 	return nil
 }
 
@@ -61,14 +61,14 @@ func (c *Reconfiguration) addTo(p commandSink) {
 }
 
 // AMQPLimits returns this node's limits for AMQP clients.
-func (s *Service) AMQPLimits() configs.AMQPLimits { return inner(s).Settings().Gateways.AMQPLimits }
+func (s *Service) AMQPLimits() configs.AMQPLimits { return s.queues.Settings().Gateways.AMQPLimits }
 
 // Layers returns the configs that policies apply to a queue. If q has no group, it refers to a stream's topic.
 func (d Definitions) Layers(q Queue) setting.Layers { return catalog.Layers(d.image, q) }
 
 // UsualDeadTopic returns dlq.NAME for the topic of a queue, or "" if there is no such dead-letter topic.
 func (s *Service) UsualDeadTopic(d Definitions, topic string) string {
-	if name := inner(s).Settings().Share.DeadLetterPrefix + topic; name != topic && catalog.TakesDeadLetters(d.Topic(name)) {
+	if name := s.queues.Settings().Share.DeadLetterPrefix + topic; name != topic && catalog.TakesDeadLetters(d.Topic(name)) {
 		return name
 	}
 	return ""

@@ -120,7 +120,7 @@ func (s *Service) EffectOf(ctx context.Context, c Caller, before, after Definiti
 	if count := s.gatewayRemovals.Load(); count != nil {
 		fromGateway, ends = (*count)(ctx, before, after)
 	}
-	effect := inner(s).EffectOf(ctx, before.image, after.image, ends)
+	effect := s.queues.EffectOf(ctx, before.image, after.image, ends)
 	return queuewire.Effect{Removes: s.sumRemovals(c, append(effect.Removed, fromGateway...)), RunsEarly: s.sumRemovals(c, effect.Early)}
 }
 
@@ -180,7 +180,7 @@ func (s *Service) Preview(ctx context.Context, c Caller, p queuewire.Preview) (*
 		return nil, err
 	}
 	if p.Rewind != nil {
-		return s.sumRemovals(c, inner(s).RewindWouldRemove(ctx, p.Rewind)), nil
+		return s.sumRemovals(c, s.queues.RewindWouldRemove(ctx, p.Rewind)), nil
 	}
 	after, err := before.Previewed(p)
 	if err != nil {

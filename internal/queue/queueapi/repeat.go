@@ -51,7 +51,7 @@ func (s *Service) CheckRepeat(ctx context.Context, c Caller, topic string, messa
 
 // shortestDedupWindow returns 0 if the topic has no queue, or if not all of them are known.
 func (s *Service) shortestDedupWindow(topic string) time.Duration {
-	image := inner(s).Image()
+	image := s.queues.Image()
 	var windows []time.Duration
 	for q := range image.QueuesOfTopic(topic) {
 		windows = append(windows, units.Millis(s.Config(Queue{Topic: topic, Group: q.Group}).DedupMillis))

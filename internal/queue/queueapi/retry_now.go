@@ -47,13 +47,13 @@ func (v *callerView) RetryNow(ctx context.Context, q Queue, partition int32, off
 		return 0, asJobsFailure(err)
 	}
 	defer end()
-	if !inner(v.s).CanRetryNow() {
+	if !v.s.queues.CanRetryNow() {
 		return 0, errNoRetryNow
 	}
 	if len(offsets) == 0 {
 		return 0, nil
 	}
-	retried, err := inner(v.s).RetryNow(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, offsets)
+	retried, err := v.s.queues.RetryNow(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, offsets)
 	err = asJobsFailure(classify(err, Unavailable))
 	// The audit log gets one entry for each step, as in "retry now 17 jobs from emails:0:4".
 	v.s.gate.ChangedJob(v.c, &queuewire.JobCall{

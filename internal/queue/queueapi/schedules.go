@@ -61,7 +61,7 @@ func onTopic(op Operation, topic string) Need { return Need{op, Queue{Topic: top
 
 // findSchedule returns a schedule if the caller may describe its topic. The error does not reveal the topic's name.
 func (s *Service) findSchedule(c Caller, name string) (*schedule.Stored, error) {
-	def, err := schedule.Find(inner(s).Image(), name)
+	def, err := schedule.Find(s.queues.Image(), name)
 	if err == nil && s.Allow(c, onTopic(OpDescribe, def.Topic)) != nil {
 		return nil, refusal(kerr.TopicAuthorizationFailed, "", "schedule %q belongs to a topic that you may not describe", name)
 	}
@@ -70,7 +70,7 @@ func (s *Service) findSchedule(c Caller, name string) (*schedule.Stored, error) 
 
 func (s *Service) listSchedules(ctx context.Context, c Caller, after string) (page queuewire.Schedules, _ error) {
 	s.RecentWithin(ctx, SendPatience)
-	image := inner(s).Image()
+	image := s.queues.Image()
 	var defs []*schedule.Stored
 	for key := range image.Definitions(schedule.Prefix) {
 		name := strings.TrimPrefix(key, schedule.Prefix)
@@ -99,7 +99,7 @@ func (s *Service) withStatus(ctx context.Context, c Caller, ticks int, defs ...*
 	all, requests := make([]queuewire.Schedule, len(defs)), make([]func(), len(defs))
 	for i, def := range defs {
 		requests[i] = func() {
-			all[i] = inner(s).Schedules.Describe(ctx, def, ticks, func(group string) bool {
+			all[i] = s.queues.Schedules.Describe(ctx, def, ticks, func(group string) bool {
 				return s.May(c, Need{OpCount, Queue{Topic: def.Topic, Group: group}})
 			})
 			all[i].Owner = OwnerText(def.RunAs)
@@ -122,7 +122,7 @@ func (s *Service) describeSchedule(ctx context.Context, c Caller, call *queuewir
 	if s.May(c, onTopic(OpRead, def.Topic)) {
 		d.Message = &def.Message
 	}
-	for q := range inner(s).Image().QueuesOfTopic(def.Topic) {
+	for q := range s.queues.Image().QueuesOfTopic(def.Topic) {
 		key := Queue{Topic: def.Topic, Group: q.Group}
 		if d.LastJob == nil || len(d.LastStates) == maxOtherQueues || !s.May(c, Need{OpCount, key}) {
 			continue
@@ -137,7 +137,7 @@ func (s *Service) describeSchedule(ctx context.Context, c Caller, call *queuewir
 // HeldTicks returns the time up to which each schedule has published or skipped its ticks, in milliseconds. It returns
 // nil unless the cluster is on hold, and omits the schedules that the caller may not see or whose leader does not respond.
 func (s *Service) HeldTicks(ctx context.Context, c Caller) map[string]int64 {
-	image := inner(s).Image()
+	image := s.queues.Image()
 	if image.Hold() == cluster.NoHold {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (s *Service) HeldTicks(ctx context.Context, c Caller) map[string]int64 {
 		if err != nil {
 			continue
 		}
-		if until, err := inner(s).Schedules.DoneUntil(ctx, def); err == nil {
+		if until, err := s.queues.Schedules.DoneUntil(ctx, def); err == nil {
 			ticks[def.Name] = until.UnixMilli()
 		}
 	}

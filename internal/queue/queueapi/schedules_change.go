@@ -36,7 +36,7 @@ func (s *Service) changeSchedule(ctx context.Context, c Caller, call *queuewire.
 	switch {
 	case err != nil, call.Action == queuewire.RunSchedule:
 	case change.Remove || change.Value != before.Change().Value || change.RunAs != nil:
-		_, err = inner(s).Define(ctx, []Change{change})
+		_, err = s.queues.Define(ctx, []Change{change})
 	default:
 		outcome = "unchanged"
 	}
@@ -112,15 +112,15 @@ func (s *Service) applyToSchedule(ctx context.Context, def *schedule.Stored, cal
 		return "paused", nil
 	case queuewire.ResumeSchedule:
 		if def.Paused {
-			def.Paused, def.SinceMillis = false, inner(s).Schedules.Now().UnixMilli()
+			def.Paused, def.SinceMillis = false, s.queues.Schedules.Now().UnixMilli()
 		}
 		return "resumed", nil
 	case queuewire.ResetSchedule:
-		return "reset", inner(s).Schedules.Reset(ctx, def)
+		return "reset", s.queues.Schedules.Reset(ctx, def)
 	case queuewire.TakeOverSchedule:
 		return "taken over", nil
 	case queuewire.RunSchedule:
-		return "run", inner(s).Schedules.RunNow(ctx, def)
+		return "run", s.queues.Schedules.RunNow(ctx, def)
 	case queuewire.DeleteSchedule:
 		return "deleted", nil
 	}
@@ -128,7 +128,7 @@ func (s *Service) applyToSchedule(ctx context.Context, def *schedule.Stored, cal
 }
 
 func (s *Service) declareSchedule(ctx context.Context, def *schedule.Stored, call *queuewire.ScheduleCall) error {
-	isNew, now := def.Version == 0, inner(s).Schedules.Now()
+	isNew, now := def.Version == 0, s.queues.Schedules.Now()
 	if !isNew && (call.Rules.Topic != def.Topic || !bytes.Equal(call.Message.Key, def.Message.Key)) { // only the schedule's partition knows which ticks have fired
 		return errorf(Conflict, "schedule %q exists for topic %q, and its topic and key cannot change; delete it first, or choose another name", def.Name, def.Topic)
 	}
@@ -140,10 +140,10 @@ func (s *Service) declareSchedule(ctx context.Context, def *schedule.Stored, cal
 	if err != nil {
 		return err
 	}
-	if def.Overlap == queuewire.OverlapSkip && len(slices.Collect(inner(s).Image().QueuesOfTopic(t.Name))) == 0 {
+	if def.Overlap == queuewire.OverlapSkip && len(slices.Collect(s.queues.Image().QueuesOfTopic(t.Name))) == 0 {
 		return errorf(Conflict, "topic %q has no queue, so the schedule cannot know when a job is finished; create the queue first, or allow overlap", t.Name)
 	}
-	p := publishing{queues: inner(s), topic: t, messages: []Message{m}, results: make([]Published, 1)}
+	p := publishing{queues: s.queues, topic: t, messages: []Message{m}, results: make([]Published, 1)}
 	for number := range p.assignPartitions(s.anyPartition(t)) { // this also validates the message as a publish would
 		if isNew {
 			def.TopicID, def.Partition = t.ID, number

@@ -42,7 +42,7 @@ func (s *Service) PlanSchedule(ctx context.Context, c Caller, call *queuewire.Sc
 		before = new(*after)
 	case planned:
 		_, err := scheduledMessage(&call.Message)
-		return nil, after, cmp.Or(err, after.SetRules(call.Rules, inner(s).Schedules.Now()))
+		return nil, after, cmp.Or(err, after.SetRules(call.Rules, s.queues.Schedules.Now()))
 	}
 	if s.Definitions().Topic(after.Topic) == nil {
 		return nil, nil, errorf(NotFound, "there is no topic %s", after.Topic)

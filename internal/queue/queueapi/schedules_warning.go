@@ -13,7 +13,7 @@ import (
 func (s *Service) ScheduleWarning(def *schedule.Stored) string {
 	texts := []string{ticks.Doubt(def.Cron)}
 	if m, err := scheduledMessage(&def.Message); err == nil && m.usedOptions() != 0 { // it was checked when it was stored
-		texts = append(texts, warningOf(m.usedOptions()&inner(s).IgnoredHeaders(def.TopicID, def.Partition)))
+		texts = append(texts, warningOf(m.usedOptions()&s.queues.IgnoredHeaders(def.TopicID, def.Partition)))
 	}
 	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), "; also, ")
 }

@@ -29,7 +29,7 @@ type (
 type Service struct {
 	Memory *Memory
 
-	queues any // a *queue.Service: see inner
+	queues *queue.Service
 	gate   queue.Gate
 
 	streamReads streamReads
@@ -66,11 +66,6 @@ func New(queues *queue.Service, gate queue.Gate, memory *Memory) *Service {
 	s.open, s.close = context.WithCancel(context.Background())
 	return s
 }
-
-// inner returns the underlying queue service. To keep builds fast, no field or method of Service mentions that
-// type. Otherwise the compiler would load all of a node's types for each gateway, and compile the generic ones
-// again.
-func inner(s *Service) *queue.Service { return s.queues.(*queue.Service) }
 
 // Close refuses further calls, ends the long polls, and waits for the other calls until ctx ends.
 func (s *Service) Close(ctx context.Context) {
@@ -153,7 +148,7 @@ func (s *Service) charge(c Caller, op queue.Operation, q Queue, bytes int) error
 }
 
 func (s *Service) topicOf(ctx context.Context, name string) (*cluster.Topic, error) {
-	t, err := inner(s).Topic(ctx, name)
+	t, err := s.queues.Topic(ctx, name)
 	switch {
 	case err != nil:
 		return nil, errorf(Unavailable, "look for topic %q: %v; try again", name, err)
@@ -176,7 +171,7 @@ func (s *Service) Logins() (passwords, tokens bool) { return s.gate.Logins() }
 // LoginPassword verifies a user's password, and returns a copy of from with that user as its principal.
 func (s *Service) LoginPassword(ctx context.Context, from Caller, user, password string) (c Caller, err error) {
 	from.Principal, err = s.gate.Password(ctx, from, user, password)
-	from.PasswordIndex = inner(s).Image().Index()
+	from.PasswordIndex = s.queues.Image().Index()
 	return from, classify(err, Unauthenticated)
 }
 

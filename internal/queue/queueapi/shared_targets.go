@@ -13,7 +13,7 @@ import (
 // too, or "" (queuewire.Described.Shared). ACLs apply to whole topics, so the operator role covers only topics
 // that this queue uses exclusively.
 func (s *Service) sharedTargets(ctx context.Context, c Caller, e Entry, targets []string) (map[string]string, error) {
-	image, err := inner(s).AllEntries(ctx)
+	image, err := s.queues.AllEntries(ctx)
 	if err != nil {
 		return nil, classify(err, Unavailable)
 	}
@@ -44,7 +44,7 @@ func (s *Service) sharedTargets(ctx context.Context, c Caller, e Entry, targets 
 		if shared[topic] != "" || t == nil {
 			continue
 		}
-		switch has, err := inner(s).HasOtherRecords(ctx, t, e.Key()); {
+		switch has, err := s.queues.HasOtherRecords(ctx, t, e.Key()); {
 		case err != nil:
 			return nil, classify(err, Unavailable)
 		case has:

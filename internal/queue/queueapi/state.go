@@ -59,7 +59,7 @@ func (s *Service) Advice(ctx context.Context, c Caller, group string) *advice.Ad
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
 	var a advice.Advice
-	if text, err := inner(s).Adviser.Advice(ctx, group); err != nil || json.Unmarshal(text, &a) != nil {
+	if text, err := s.queues.Adviser.Advice(ctx, group); err != nil || json.Unmarshal(text, &a) != nil {
 		return nil
 	}
 	return &a
@@ -70,7 +70,7 @@ func (s *Service) Advice(ctx context.Context, c Caller, group string) *advice.Ad
 func (v *callerView) members(ctx context.Context, q Queue) (g queuewire.Group, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)
 	defer cancel()
-	g, err = inner(v.s).Members(ctx, q.Group)
+	g, err = v.s.queues.Members(ctx, q.Group)
 	hidden := func(t queuewire.MemberPartitions) bool { return !v.s.May(v.c, Need{OpDescribe, Queue{Topic: t.Topic}}) }
 	if slices.ContainsFunc(g.Members, func(m queuewire.Member) bool { return slices.ContainsFunc(m.Assigned, hidden) }) {
 		return g, jobs.Explained(fmt.Sprintf("group %q: %s", q.Group, jobs.ProtocolText(kerr.TopicAuthorizationFailed, "")), kerr.TopicAuthorizationFailed)

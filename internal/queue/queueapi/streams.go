@@ -21,7 +21,7 @@ const ownTopic = "own"
 func streamKey(topic string) string { return catalog.StreamPrefix + topic }
 
 // RetentionOf returns a topic's effective retention.ms and retention.bytes.
-func (s *Service) RetentionOf(t *cluster.Topic) (millis, bytes int64) { return inner(s).RetentionOf(t) }
+func (s *Service) RetentionOf(t *cluster.Topic) (millis, bytes int64) { return s.queues.RetentionOf(t) }
 
 // NewStream is a stream to create.
 type NewStream struct {
@@ -47,7 +47,7 @@ func (s *Service) CreateStream(ctx context.Context, c Caller, n NewStream) error
 		switch t := p.Image.Topic(n.Topic); {
 		case t == nil && n.Existing == nil:
 			spec := cluster.TopicSpec{Name: n.Topic, Partitions: 1, ReplicationFactor: -1, Configs: n.Configs}
-			step, err := inner(s).NewTopic(p.Image, spec)
+			step, err := s.queues.NewTopic(p.Image, spec)
 			if err != nil {
 				return ErrorOf(err, Invalid)
 			}
@@ -81,7 +81,7 @@ func (s *Service) DeleteStream(ctx context.Context, c Caller, t *cluster.Topic) 
 		}
 		p.Define(Change{Key: streamKey(t.Name), Remove: true})
 		user, _ := catalog.Harm(p.Image, queuewire.Deletion{Topic: t.Name})
-		if mark.Value == ownTopic && user == nil && inner(s).Settings().DeleteTopics {
+		if mark.Value == ownTopic && user == nil && s.queues.Settings().DeleteTopics {
 			p.Add(&cluster.DeleteTopic{ID: t.ID, TimeMs: s.Now().UnixMilli()})
 		}
 		return nil
@@ -98,9 +98,9 @@ func (s *Service) changeStream(ctx context.Context, c Caller, need Need, plan fu
 	if err := s.Allow(c, need); err != nil {
 		return err
 	}
-	current := inner(s).CurrentImage
+	current := s.queues.CurrentImage
 	if need.Op == OpDelete { // even a group that has only just joined must prevent the topic's deletion
-		current = inner(s).AllEntries
+		current = s.queues.AllEntries
 	}
 	return classify(queue.Replan(ctx, func() error {
 		image, err := current(ctx)
@@ -126,6 +126,6 @@ func (s *Service) Locate(ctx context.Context, c Caller, t *cluster.Topic, at que
 	}
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
-	offsets, below, err := inner(s).Offsets(ctx, t, at)
+	offsets, below, err := s.queues.Offsets(ctx, t, at)
 	return offsets[0], below, classify(err, Unavailable)
 }

@@ -118,7 +118,7 @@ func (s *Service) fetchPage(ctx context.Context, c Caller, t *cluster.Topic, off
 // former leader would never report that.
 func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	topic, partition := req.Topics[0].TopicID, req.Topics[0].Partitions[0].Partition
-	leader := inner(s).LeaderAddress(topic, partition)
+	leader := s.queues.LeaderAddress(topic, partition)
 	if leader == "" {
 		return nil, kerr.LeaderNotAvailable
 	}
@@ -130,7 +130,7 @@ func (s *Service) fetchAtLeader(ctx context.Context, c Caller, req *kmsg.FetchRe
 	closed := make(chan struct{})
 	go func() {
 		for leads := true; leads && wait.For(ctx, leaderCheckEvery); {
-			leads = inner(s).LeaderAddress(topic, partition) == leader
+			leads = s.queues.LeaderAddress(topic, partition) == leader
 		}
 		_ = conn.Close() // this interrupts the request, which reports its own error
 		close(closed)

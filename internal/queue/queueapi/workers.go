@@ -26,39 +26,39 @@ type (
 func WorkplaceOf(e Entry) Workplace { return Workplace{Group: e.Group, Topic: e.Log.ID} }
 
 // SetConsumers adds the AMQP gateway to the register.
-func (s *Service) SetConsumers(of queue.Consumers) { inner(s).SetConsumers(of) }
+func (s *Service) SetConsumers(of queue.Consumers) { s.queues.SetConsumers(of) }
 
 // Workers returns the workers of queues on all nodes. The gateway checks that its caller may count them.
 func (s *Service) Workers(ctx context.Context, queues []Workplace) register.Roll {
-	return inner(s).Workers(ctx, queues)
+	return s.queues.Workers(ctx, queues)
 }
 
 // Idle returns how long this node has seen no worker on a queue, ignoring AMQP consumers, or [register.InUse].
-func (s *Service) Idle(e Entry) time.Duration { return inner(s).Idle(WorkplaceOf(e)) }
+func (s *Service) Idle(e Entry) time.Duration { return s.queues.Idle(WorkplaceOf(e)) }
 
 // Unheard returns the other nodes that are not in answered and may still have workers. Any remaining nodes have
 // had no workers for at least idle.
 func (s *Service) Unheard(answered []int32) (nodes []int32, idle time.Duration) {
-	return inner(s).Unheard(answered)
+	return s.queues.Unheard(answered)
 }
 
 // HearsMajority reports whether a majority of the metadata voters is reachable from this node.
-func (s *Service) HearsMajority() bool { return inner(s).HearsMajority() }
+func (s *Service) HearsMajority() bool { return s.queues.HearsMajority() }
 
 // Alone returns how long this node has been cut off from the majority, or 0.
-func (s *Service) Alone() time.Duration { return inner(s).Presence.Alone() }
+func (s *Service) Alone() time.Duration { return s.queues.Presence.Alone() }
 
 // Missed returns the total time for which this node has been frozen or cut off from the majority. Other nodes may
 // have continued without it.
 func (s *Service) Missed() time.Duration {
-	return s.Clock().Total(time.Now()) + inner(s).Presence.Missed()
+	return s.Clock().Total(time.Now()) + s.queues.Presence.Missed()
 }
 
 // Clock returns a clock that does not advance while the process is frozen.
-func (s *Service) Clock() *pauseclock.Clock { return inner(s).Clock() }
+func (s *Service) Clock() *pauseclock.Clock { return s.queues.Clock() }
 
 // WallClock returns the node's source of wall-clock time.
-func (s *Service) WallClock() *clock.Clock { return inner(s).WallClock() }
+func (s *Service) WallClock() *clock.Clock { return s.queues.WallClock() }
 
 // Now returns the node's wall-clock time.
 func (s *Service) Now() time.Time { return s.WallClock().Now() }
@@ -73,7 +73,7 @@ func (s *Service) visit(c Caller, q lease.Queue, most int, name string) (registe
 		who.ID = register.HashID(c.WorkerID)
 		who.Host = register.CleanName(c.WorkerHost)
 	}
-	return inner(s).Register.Begin(Workplace{Group: q.Group, Topic: q.Topic.ID}, who, most), who
+	return s.queues.Register.Begin(Workplace{Group: q.Group, Topic: q.Topic.ID}, who, most), who
 }
 
 // takeAs calls Leases.Take, and records the caller in the register of workers.
@@ -87,9 +87,9 @@ func (s *Service) takeAs(ctx context.Context, c Caller, q Queue, from lease.Queu
 	if err == nil {
 		var waiting *register.Wait
 		if !take.Look { // a caller that only inspects jobs does not count as an idle worker
-			waiting = inner(s).Register.BeginWait(Workplace{Group: from.Group, Topic: from.Topic.ID})
+			waiting = s.queues.Register.BeginWait(Workplace{Group: from.Group, Topic: from.Topic.ID})
 		}
-		jobs, err = inner(s).Leases.Take(ctx, from, take)
+		jobs, err = s.queues.Leases.Take(ctx, from, take)
 		waiting.End(len(jobs) == 0 && err == nil)
 	}
 	if len(jobs) == 0 {
@@ -107,7 +107,7 @@ func (s *Service) BeginMemoryWait(q Queue) (end func()) {
 	if !e.Works() {
 		return func() {}
 	}
-	waiting := inner(s).Register.BeginMemoryWait(WorkplaceOf(e))
+	waiting := s.queues.Register.BeginMemoryWait(WorkplaceOf(e))
 	return func() { waiting.End(false) }
 }
 
@@ -119,7 +119,7 @@ func (s *Service) settleAs(ctx context.Context, c Caller, q Queue, from lease.Qu
 	}
 	visit, _ := s.visit(c, from, 0, "")
 	defer visit.End(holds)
-	return inner(s).Leases.Settle(ctx, from, receipts, o)
+	return s.queues.Leases.Settle(ctx, from, receipts, o)
 }
 
 // VisibilityOf returns the effective visibility timeout of a take.
@@ -146,7 +146,7 @@ func (s *Service) describeWorkers(ctx context.Context, entries []Entry, all []qu
 			places[i] = WorkplaceOf(e)
 		}
 	}
-	roll := inner(s).Workers(ctx, places)
+	roll := s.queues.Workers(ctx, places)
 	for i, place := range places {
 		workers := roll.Workers[place]
 		all[i].Workers = &queuewire.Workers{Listed: workers[:min(len(workers), queuewire.MaxWorkers)], Total: len(workers), Unheard: roll.Unheard}
@@ -163,7 +163,7 @@ func (s *Service) nameWorkers(ctx context.Context, e Entry, p *queuewire.Partiti
 		return err
 	}
 	place := WorkplaceOf(e)
-	v.Runs = register.NameRuns(v.Runs, inner(s).WorkersWithJobs(ctx, []Workplace{place}, p.Partition).Workers[place])
+	v.Runs = register.NameRuns(v.Runs, s.queues.WorkersWithJobs(ctx, []Workplace{place}, p.Partition).Workers[place])
 	v.Runs = v.Runs[:min(len(v.Runs), most)]
 	p.View = queuewire.Encode(v)
 	for _, run := range v.Runs {

@@ -50,7 +50,7 @@ func (s *Service) countContents(ctx context.Context, d Definitions, r *queuewire
 		r.Unknown = err != nil
 		return
 	}
-	_, offsets, err := inner(s).Offsets(ctx, d.Topic(r.Topic), queuewire.Position{Kind: queuewire.AtEnd})
+	_, offsets, err := s.queues.Offsets(ctx, d.Topic(r.Topic), queuewire.Position{Kind: queuewire.AtEnd})
 	r.Count = offsets
 	r.Unknown = err != nil
 }

@@ -105,14 +105,6 @@ func (o *QueueOptions) configs(fields []typedField) map[string]string {
 	for _, f := range fields {
 		configs[f.config] = f.value
 	}
-	if o.Priorities {
-		configs[setting.Priorities] = "true"
-	}
-	if o.Fair {
-		configs[setting.Fair] = "true"
-	}
-	o.addRemoval(configs)
-	o.addLimits(configs)
 	maps.Copy(configs, o.Configs)
 	return configs
 }

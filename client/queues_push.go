@@ -17,8 +17,6 @@ func (o *QueueOptions) push() (queuewire.Push, error) {
 	switch {
 	case o.PushTimeout != 0 && (o.PushTimeout < time.Millisecond || o.PushTimeout > time.Hour):
 		return p, fmt.Errorf("QueueOptions.PushTimeout is %v; it can be from 1ms to 1h", o.PushTimeout)
-	case o.PushGrace > 0 && o.PushGrace < time.Millisecond:
-		return p, fmt.Errorf("QueueOptions.PushGrace is %v; it can be 1ms or more, or negative for none", o.PushGrace)
 	case o.PushURL == "" && (o.PushSecret != "" || o.PushTimeout != 0 || o.PushGrace != 0):
 		return p, errors.New("QueueOptions has settings of a push, but no PushURL")
 	}

@@ -174,11 +174,12 @@ func (p *Republish) createQueue(ctx context.Context, c *admin.Client, out *Repub
 	if setting.OrdersByKey(func(name string) string { return spec.Configs[name] }) {
 		spec.Configs[setting.Order] = "key"
 	}
-	for _, name := range []string{
-		setting.TTL, setting.TTLHeaders, setting.OnExpiry, setting.MaxJobs, setting.MaxBytes, setting.Overflow,
-		setting.ReplaceWaiting, setting.Paused, setting.DeadLetters, setting.DeadLettersTo,
-	} {
-		if value, ok := spec.Configs[name]; ok && value != "false" {
+	for name, value := range spec.Configs {
+		isLeftOut := setting.Of(name).Is(setting.Evicts) || name == setting.Paused || name == setting.DeadLetters || name == setting.DeadLettersTo
+		if !isLeftOut {
+			continue
+		}
+		if value != "false" {
 			out.LeftOut[name] = value
 		}
 		delete(spec.Configs, name)

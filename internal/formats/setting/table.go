@@ -1,6 +1,7 @@
 package setting
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -10,7 +11,10 @@ type Setting struct {
 	Config string
 	Flag   string // of `queue create`; "": there is only --config
 	Field  string // in the JSON of the HTTP API; "": it is only among the configs
+	Option string // the field of client.QueueOptions; "": it is only among the configs
+	Label  string // its name in the console; "": the console shows only the config
 	New    string // what a new queue gets; "": the default of the config
+	True   string // the value for which a flag, field or option that is true stands; "": true
 	Off    string // the value that turns it off; "": there is none
 	Kind   Kind   // of the flag and the field
 	Traits Trait
@@ -29,54 +33,86 @@ const (
 	Unattended
 	// KeepsJobs prevents the loss of jobs. A share group that becomes a queue later gets it too.
 	KeepsJobs
+	// Evicts makes the queue remove waiting jobs, or chooses how it removes them.
+	Evicts
+	// Limiting is an upper limit, so its value Off means that there is no limit.
+	Limiting
 )
 
 // All is the table.
 var All = []Setting{
 	{Config: Reset, New: "earliest", Traits: KeepsJobs},
 	{Config: Spare, New: "true", Off: "false", Traits: KeepsJobs},
-	{Config: Visibility, Kind: Duration, Flag: "visibility", Field: "visibility"},
-	{Config: MaxRunningTime, Kind: Duration, Flag: "max-running-time", Field: "max_running_time", Off: "0", Traits: Private | Unattended},
-	{Config: Deliveries, Kind: Number, Flag: "max-deliveries", Field: "max_deliveries", Off: "-1"},
+	{Config: Visibility, Kind: Duration,
+		Flag: "visibility", Field: "visibility", Option: "Visibility", Label: "Visibility timeout"},
+	{Config: MaxRunningTime, Kind: Duration, Off: "0", Traits: Private | Unattended | Limiting,
+		Flag: "max-running-time", Field: "max_running_time", Option: "MaxRunningTime", Label: "Maximum running time"},
+	{Config: Deliveries, Kind: Number, Off: "-1", Traits: Limiting,
+		Flag: "max-deliveries", Field: "max_deliveries", Option: "MaxDeliveries", Label: "Delivery limit"},
 	{Config: LimitAt},
 	{Config: MaxLocks},
 	{Config: Isolation, New: "read_committed"},
 	{Config: Renew, Off: "false"},
-	{Config: DeadLetters},
+	{Config: DeadLetters, Label: "Dead letters"},
 	{Config: DeadLettersTo},
 	{Config: CopyDeadLetters, Off: "false"},
 	{Config: Name, Traits: Private},
 	{Config: Paused, Off: "false", Traits: Private},
 
-	{Config: Order, Kind: Switch, Flag: "order-by-key", Field: "order_by_key", Off: "none"},
-	{Config: Priorities, Kind: Switch, Flag: "priorities", Field: "priorities", Off: "false", Traits: Unattended},
-	{Config: Fair, Kind: Switch, Flag: "fair", Field: "fair", Off: "false", Traits: Unattended},
-	{Config: Delays, Kind: Switch, Flag: "delays", New: "true", Off: "false"},
+	{Config: Order, Kind: Switch, True: "key", Off: "none",
+		Flag: "order-by-key", Field: "order_by_key", Option: "OrderByKey", Label: "Order"},
+	{Config: Priorities, Kind: Switch, Off: "false", Traits: Unattended,
+		Flag: "priorities", Field: "priorities", Option: "Priorities", Label: "Priorities"},
+	{Config: Fair, Kind: Switch, Off: "false", Traits: Unattended,
+		Flag: "fair", Field: "fair", Option: "Fair", Label: "Fairness"},
+	{Config: Delays, Kind: Switch, New: "true", Off: "false", Flag: "delays", Label: "Delays"},
 	{Config: InvalidDelays, New: "reject"},
 	{Config: Paced, New: "true", Off: "false"},
 
-	{Config: TTL, Kind: Duration, Flag: "ttl", Field: "ttl", Off: "0", Traits: Private | Unattended},
-	{Config: TTLHeaders, Kind: Switch, Flag: "ttl-headers", Field: "ttl_headers", Off: "false", Traits: Private | Unattended},
+	{Config: TTL, Kind: Duration, Off: "0", Traits: Private | Unattended | Evicts | Limiting,
+		Flag: "ttl", Field: "ttl", Option: "TTL", Label: "Time to live"},
+	{Config: TTLHeaders, Kind: Switch, Off: "false", Traits: Private | Unattended | Evicts,
+		Flag: "ttl-headers", Field: "ttl_headers", Option: "TTLHeaders", Label: "Per-job time to live"},
 	{Config: TTLFrom, Traits: Private},
-	{Config: OnExpiry, Flag: "on-expiry", Field: "on_expiry", Traits: Private},
-	{Config: MaxJobs, Kind: Length, Flag: "max-length", Field: "max_length", Off: "-1", Traits: Private | Unattended},
-	{Config: MaxBytes, Kind: Length, Flag: "max-length", Field: "max_length", Off: "-1", Traits: Private | Unattended},
-	{Config: Overflow, Flag: "overflow", Field: "overflow", Traits: Private},
-	{Config: ReplaceWaiting, Kind: Duration, Flag: "replace-waiting", Field: "replace_waiting", Off: "0", Traits: Private | Unattended},
-	{Config: DedupWindow, Kind: Duration, Flag: "dedup-window", Field: "dedup_window", Off: "0", Traits: Private | Unattended},
+	{Config: OnExpiry, True: "drop", Traits: Private | Evicts,
+		Flag: "on-expiry", Field: "on_expiry", Option: "DropExpired", Label: "Expiry action"},
+	{Config: MaxJobs, Kind: Length, Off: "-1", Traits: Private | Unattended | Evicts | Limiting,
+		Flag: "max-length", Field: "max_length", Option: "MaxMessages", Label: "Maximum length"},
+	{Config: MaxBytes, Kind: Length, Off: "-1", Traits: Private | Unattended | Evicts | Limiting,
+		Flag: "max-length", Field: "max_length", Option: "MaxBytes", Label: "Maximum size"},
+	{Config: Overflow, True: "drop-oldest", Traits: Private | Evicts,
+		Flag: "overflow", Field: "overflow", Option: "DropOldest", Label: "Overflow action"},
+	{Config: ReplaceWaiting, Kind: Duration, Off: "0", Traits: Private | Unattended | Evicts,
+		Flag: "replace-waiting", Field: "replace_waiting", Option: "ReplaceWaiting", Label: "Replacement limit"},
+	{Config: DedupWindow, Kind: Duration, Off: "0", Traits: Private | Unattended,
+		Flag: "dedup-window", Field: "dedup_window", Option: "DedupWindow", Label: "Deduplication window"},
 	{Config: DedupScope, Traits: Private},
-	{Config: KeepResults, Kind: Duration, Flag: "keep-results", Field: "keep_results", Off: "0", Traits: Private},
+	{Config: KeepResults, Kind: Duration, Off: "0", Traits: Private,
+		Flag: "keep-results", Field: "keep_results", Option: "KeepResults", Label: "Result retention"},
 
-	{Config: Rate, Flag: "rate", Field: "rate", Off: "none", Traits: WholeGroup},
-	{Config: KeyRate, Flag: "key-rate", Field: "key_rate", Off: "none", Traits: WholeGroup},
-	{Config: Concurrency, Kind: Number, Flag: "concurrency", Field: "concurrency", Off: "0", Traits: WholeGroup},
-	{Config: KeyConcurrency, Kind: Number, Flag: "key-concurrency", Field: "key_concurrency", Off: "0", Traits: WholeGroup},
+	{Config: Rate, Off: "none", Traits: WholeGroup | Limiting,
+		Flag: "rate", Field: "rate", Option: "Rate", Label: "Rate limit"},
+	{Config: KeyRate, Off: "none", Traits: WholeGroup | Limiting,
+		Flag: "key-rate", Field: "key_rate", Option: "KeyRate", Label: "Rate limit per key"},
+	{Config: Concurrency, Kind: Number, Off: "0", Traits: WholeGroup | Limiting,
+		Flag: "concurrency", Field: "concurrency", Option: "Concurrency", Label: "Concurrency limit"},
+	{Config: KeyConcurrency, Kind: Number, Off: "0", Traits: WholeGroup | Limiting,
+		Flag: "key-concurrency", Field: "key_concurrency", Option: "KeyConcurrency", Label: "Concurrency limit per key"},
 
-	{Config: Backoff, Kind: Duration, Flag: "backoff", Field: "backoff", New: "1000", Off: "0"},
-	{Config: MaxBackoff, Kind: Duration, Flag: "max-backoff", Field: "max_backoff"},
+	{Config: Backoff, Kind: Duration, New: "1000", Off: "0",
+		Flag: "backoff", Field: "backoff", Option: "Backoff", Label: "Backoff"},
+	{Config: MaxBackoff, Kind: Duration,
+		Flag: "max-backoff", Field: "max_backoff", Option: "MaxBackoff", Label: "Maximum backoff"},
 	{Config: BackoffPolicy},
 	{Config: BackoffJitter, Off: "0"},
-	{Config: PushGrace, Kind: Duration, Flag: "push-grace", Field: "push_grace"},
+	{Config: PushGrace, Kind: Duration,
+		Flag: "push-grace", Field: "push_grace", Option: "PushGrace", Label: "Push grace period"},
+}
+
+// Fields returns the rows that have a Field, with one row for each field.
+func Fields() []Setting {
+	rows := slices.DeleteFunc(slices.Clone(All), func(s Setting) bool { return s.Field == "" })
+	return slices.CompactFunc(rows, func(a, b Setting) bool { return a.Field == b.Field })
 }
 
 var byConfig = func() map[string]Setting {

@@ -1,6 +1,7 @@
 package setting
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -53,8 +54,8 @@ func (s Setting) Put(configs map[string]string, value any) error {
 		configs[s.Config] = strconv.FormatInt(d.Milliseconds(), 10)
 	case value == false:
 		configs[s.Config] = s.Off
-	case s.Config == Order:
-		configs[s.Config] = "key"
+	case value == true:
+		configs[s.Config] = cmp.Or(s.True, "true")
 	default:
 		configs[s.Config] = fmt.Sprint(value)
 	}

@@ -42,7 +42,7 @@ func (r *request) callJob(call queuewire.JobCall) error {
 
 func (r *request) showJob() error {
 	show := reading(onJob(queuewire.ShowJob))
-	call := queuewire.JobCall{WaitMillis: r.duration("wait", r.text("wait")).Milliseconds()}
+	call := queuewire.JobCall{WaitMillis: r.duration("wait", r.durationParameter("wait")).Milliseconds()}
 	if call.WaitMillis == 0 {
 		return show(r)
 	}
@@ -73,7 +73,7 @@ func (r *request) cancelJob() error {
 
 func (r *request) rescheduleJob() error {
 	call := queuewire.JobCall{Action: queuewire.RescheduleJob}
-	if delay := r.given("delay", r.text("delay")); delay != nil {
+	if delay := r.given("delay", r.durationParameter("delay")); delay != nil {
 		call.DelayMillis = new(delay.Milliseconds())
 	}
 	if text := r.text("at"); text != nil {

@@ -85,7 +85,7 @@ func (r *request) describeWorker(take *queueapi.Take) {
 }
 
 func (r *request) take() error {
-	take := queueapi.Take{Max: r.most(1, queueapi.MaxBatch), Wait: r.duration("wait", r.text("wait")), Visibility: r.visibility(r.text("visibility"))}
+	take := queueapi.Take{Max: r.most(1, queueapi.MaxBatch), Wait: r.duration("wait", r.durationParameter("wait")), Visibility: r.visibility(r.durationParameter("visibility"))}
 	take.EndWait = r.closing
 	r.describeWorker(&take)
 	if r.wrong != nil {
@@ -177,7 +177,7 @@ func (r *request) ack() error {
 func (r *request) nack() error {
 	var body struct {
 		receipts
-		Delay       *string            `json:"delay"`
+		Delay       *durationText      `json:"delay"`
 		Reason      string             `json:"reason"`
 		NotStarted  bool               `json:"not_started"`
 		Interrupted bool               `json:"interrupted"`
@@ -218,7 +218,7 @@ func (r *request) retriesWithoutEnd() bool {
 func (r *request) snooze() error {
 	var body struct {
 		receipts
-		Delay *string `json:"delay"`
+		Delay *durationText `json:"delay"`
 	}
 	if err := r.decode(&body); err != nil {
 		return err
@@ -244,11 +244,11 @@ func (r *request) reject() error {
 func (r *request) extend() error {
 	var body struct {
 		receipts
-		Visibility   *string `json:"visibility"`
-		Started      bool    `json:"started"`
-		Alone        bool    `json:"alone"`
-		NotAlone     bool    `json:"not_alone"`
-		ShuttingDown bool    `json:"shutting_down"`
+		Visibility   *durationText `json:"visibility"`
+		Started      bool          `json:"started"`
+		Alone        bool          `json:"alone"`
+		NotAlone     bool          `json:"not_alone"`
+		ShuttingDown bool          `json:"shutting_down"`
 	}
 	if err := r.decode(&body); err != nil {
 		return err

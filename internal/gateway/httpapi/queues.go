@@ -26,25 +26,27 @@ type spec struct {
 	From            *string           `json:"from"`
 	IfDeleted       *string           `json:"if_deleted"`
 	IfExists        *string           `json:"if_exists"`
-	RetryFor        *string           `json:"retry_for"`
+	RetryFor        *durationText     `json:"retry_for"`
 	DeadLetters     *string           `json:"dead_letter_topic"`
 	DeadLetterQueue string            `json:"dead_letter_queue"`
 	Configs         map[string]string `json:"configs"`
 	Push            *string           `json:"push"`
-	PushTimeout     *string           `json:"push_timeout"`
+	PushTimeout     *durationText     `json:"push_timeout"`
 	PushSecret      string            `json:"push_secret"`
 	NewPushSecret   bool              `json:"new_push_secret"`
 	TakeOverPush    bool              `json:"take_over_push"`
 }
 
 // settings are those that have a field.
-var settings = slices.CompactFunc(
-	slices.DeleteFunc(slices.Clone(setting.All), func(s setting.Setting) bool { return s.Field == "" }),
-	func(a, b setting.Setting) bool { return a.Field == b.Field })
+var settings = setting.Fields()
 
 // wholeSpec is a struct with a pointer for each of the settings, and then the fields of spec.
 var wholeSpec = func() reflect.Type {
-	types := map[setting.Kind]reflect.Type{setting.Switch: reflect.TypeFor[*bool](), setting.Number: reflect.TypeFor[*int]()}
+	types := map[setting.Kind]reflect.Type{
+		setting.Switch:   reflect.TypeFor[*bool](),
+		setting.Number:   reflect.TypeFor[*int](),
+		setting.Duration: reflect.TypeFor[*durationText](),
+	}
 	var fields []reflect.StructField
 	for _, s := range settings {
 		fields = append(fields, reflect.StructField{
@@ -69,8 +71,8 @@ func (r *request) decodeSpec(configs map[string]string) (body spec, _ error) {
 			continue
 		}
 		value := field.Interface()
-		if s.Kind == setting.Duration {
-			value = r.duration(s.Field, new(field.String()))
+		if text, isDuration := value.(durationText); isDuration {
+			value = r.duration(s.Field, &text)
 		}
 		if err := s.Put(configs, value); err != nil {
 			r.fail("%s: %v", s.Field, err)

@@ -140,9 +140,8 @@ func repeatedField(text []byte) (name string, ok bool) {
 
 // expected says what belongs in the place of a value that has the wrong type.
 func expected(wrong *json.UnmarshalTypeError) string {
-	field := wrong.Field[strings.LastIndex(wrong.Field, ".")+1:]
 	switch t := wrong.Type; {
-	case slices.Contains([]string{"delay", "ttl", "visibility", "backoff", "max_backoff", "max_running_time", "replace_waiting", "keep_results"}, field):
+	case t == reflect.TypeFor[durationText]():
 		return `a duration such as "30s"`
 	case t.Kind() == reflect.String:
 		return "a string"
@@ -213,20 +212,26 @@ func (r *request) flag(name string) bool {
 // durationForm is the pattern of a Duration in openapi.json.
 var durationForm = regexp.MustCompile(`^(0|([0-9]+(\.[0-9]+)?(ms|s|m|h|d))+)$`)
 
+// durationText is a duration with its unit, such as 30s. The type lets the error for any other JSON value show that form.
+type durationText string
+
+// durationParameter returns a parameter of the URL, or nil if it is absent.
+func (r *request) durationParameter(name string) *durationText { return (*durationText)(r.text(name)) }
+
 // duration returns 0 if text is nil.
-func (r *request) duration(name string, text *string) time.Duration {
+func (r *request) duration(name string, text *durationText) time.Duration {
 	if text == nil {
 		return 0
 	}
-	d, err := units.ParseDuration(*text)
-	if err != nil || !durationForm.MatchString(*text) {
+	d, err := units.ParseDuration(string(*text))
+	if err != nil || !durationForm.MatchString(string(*text)) {
 		r.fail("%s is %.50q; write a duration with its unit, such as 500ms, 20s or 5m", name, *text)
 	}
 	return d
 }
 
 // given is duration for a field whose absence differs from 0.
-func (r *request) given(name string, text *string) *time.Duration {
+func (r *request) given(name string, text *durationText) *time.Duration {
 	if text == nil {
 		return nil
 	}
@@ -234,7 +239,7 @@ func (r *request) given(name string, text *string) *time.Duration {
 }
 
 // visibility is duration for a visibility time-out, where 0 would mean the queue's.
-func (r *request) visibility(text *string) time.Duration {
+func (r *request) visibility(text *durationText) time.Duration {
 	d := r.duration("visibility", text)
 	if text != nil && d < time.Millisecond {
 		return queueapi.StayVisible

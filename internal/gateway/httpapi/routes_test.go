@@ -81,7 +81,7 @@ func FuzzRequests(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string, body []byte) {
 		r := request{http: &http.Request{URL: &url.URL{RawQuery: query}}, body: body}
 		ofQuery := r.parseQuery([]string{"group", "max", "wait", "topics"})
-		most, wait := r.most(1, 100), r.duration("wait", r.text("wait"))
+		most, wait := r.most(1, 100), r.duration("wait", r.durationParameter("wait"))
 		r.flag("topics")
 		if r.wrong == nil && (most < 1 || most > 100 || wait < 0) {
 			t.Errorf("max %d and wait %v are accepted", most, wait)

@@ -40,6 +40,7 @@ func (r *request) callSchedule(call queuewire.ScheduleCall) error {
 func (r *request) createSchedule() error {
 	var body struct {
 		queuewire.ScheduleRules
+		Every   durationText       `json:"every"` // it hides the field of ScheduleRules, which is a plain string
 		Message admin.ShownMessage `json:"message"`
 	}
 	if err := r.decode(&body); err != nil {
@@ -48,6 +49,7 @@ func (r *request) createSchedule() error {
 	if !isUnicode(r.body) {
 		return errNotUnicode
 	}
+	body.ScheduleRules.Every = string(body.Every)
 	from := &body.Message
 	m := queuewire.ScheduleMessage{Key: r.bytesOf("key", from.Key, from.KeyEncoding), Value: r.bytesOf("value", from.Value, from.ValueEncoding)}
 	for _, h := range from.Headers {

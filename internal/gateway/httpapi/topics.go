@@ -18,8 +18,8 @@ import (
 
 // publish takes the body as the value of one message, whatever its Content-Type is.
 func (r *request) publish() error {
-	m := queueapi.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.text("delay"))}
-	m.TTL = r.given("ttl", r.text("ttl"))
+	m := queueapi.Message{Value: r.body, Key: r.bytesOf("key", r.text("key"), ""), Delay: r.duration("delay", r.durationParameter("delay"))}
+	m.TTL = r.given("ttl", r.durationParameter("ttl"))
 	m.ID = r.bytesOf("id", r.text("id"), "")
 	for _, header := range r.query["header"] {
 		name, value, ok := strings.Cut(header, ":")
@@ -48,7 +48,7 @@ func (r *request) publish() error {
 func (r *request) store(batch []queueapi.Message) ([]queueapi.Published, error) {
 	ctx := r.http.Context()
 	topic := r.http.PathValue("name")
-	age := r.given("repeat", r.text("repeat"))
+	age := r.given("repeat", r.durationParameter("repeat"))
 	if r.wrong != nil {
 		return nil, r.wrong
 	}
@@ -85,9 +85,9 @@ type message struct {
 	Value         *string         `json:"value"`
 	ValueEncoding string          `json:"value_encoding"`
 	Headers       []*admin.Header `json:"headers"`
-	Delay         *string         `json:"delay"`
+	Delay         *durationText   `json:"delay"`
 	Priority      uint8           `json:"priority"`
-	TTL           *string         `json:"ttl"`
+	TTL           *durationText   `json:"ttl"`
 	Partition     *int32          `json:"partition"`
 	ID            *string         `json:"id"`
 }

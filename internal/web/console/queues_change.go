@@ -127,50 +127,27 @@ type queueSetting struct {
 	Label, Doc, Shown, Allowed string
 }
 
-// mainSettings are the configs that people change most, with what the manual calls them.
-var mainSettings = [][2]string{
-	{setting.Visibility, "Visibility timeout"},
-	{setting.MaxRunningTime, "Maximum running time"},
-	{setting.Deliveries, "Delivery limit"},
-	{setting.Backoff, "Backoff"},
-	{setting.MaxBackoff, "Maximum backoff"},
-	{setting.DeadLetters, "Dead letters"},
-	{setting.Order, "Order"},
-	{setting.ReplaceWaiting, "Replacement limit"},
-	{setting.KeepResults, "Result retention"},
-	{setting.Delays, "Delays"},
-	{setting.Priorities, "Priorities"},
-	{setting.Fair, "Fairness"},
-	{setting.Rate, "Rate limit"},
-	{setting.Concurrency, "Concurrency limit"},
-	{setting.TTL, "Time to live"},
-	{setting.MaxJobs, "Maximum length"},
-	{setting.DedupWindow, "Deduplication window"},
-}
-
-// noLimit has the numbers that turn a limit off.
-var noLimit = map[string]string{setting.Concurrency: "0", setting.KeyConcurrency: "0", setting.TTL: "0", setting.MaxJobs: "-1", setting.MaxRunningTime: "0"}
-
 // OfGroup reports whether the setting holds for all queues of the group.
 func (s queueSetting) OfGroup() bool { return setting.Of(s.Name).Is(setting.WholeGroup) }
 
-// settings returns the main settings, and then the others that count for a share group.
+// settings returns the settings that have a label, in the order of their table, and then the others that count for a share group.
 func (h *queueHead) settings() (all []queueSetting, _ error) {
 	if len(h.State.Configs) == 0 {
 		return nil, h.State.Hidden
 	}
 	rank := func(name string) int {
-		if i := slices.IndexFunc(mainSettings, func(main [2]string) bool { return main[0] == name }); i >= 0 {
-			return i
+		if row := setting.Of(name); row.Label != "" {
+			return slices.Index(setting.All, row)
 		}
-		return len(mainSettings)
+		return len(setting.All)
 	}
 	for _, c := range h.State.Configs {
-		s := queueSetting{DescribedConfig: c, Shown: "none"}
+		row := setting.Of(c.Name)
+		s := queueSetting{DescribedConfig: c, Label: row.Label, Shown: "none"}
 		if c.Value != nil && *c.Value != "" {
 			s.Shown = admin.ReadableValue(c.Name, *c.Value)
 		}
-		if c.Value != nil && noLimit[c.Name] == *c.Value && *c.Value != "" {
+		if c.Value != nil && row.Is(setting.Limiting) && *c.Value == row.Off {
 			s.Shown = "no limit"
 		}
 		if c.Name == setting.Order && s.Shown == "none" && setting.OrdersByKey(h.State.AllConfigs.Value) {
@@ -178,9 +155,6 @@ func (h *queueHead) settings() (all []queueSetting, _ error) {
 		}
 		if def := configs.Lookup(configs.Group, c.Name); def != nil {
 			s.Doc, s.Allowed = def.Doc, def.Valid.Text
-		}
-		if i := rank(c.Name); i < len(mainSettings) {
-			s.Label = mainSettings[i][1]
 		}
 		if !strings.HasPrefix(c.Name, "consumer.") {
 			all = append(all, s)

@@ -93,6 +93,10 @@ class CallsTest(FakeNodes):
             soon(lambda: any("cannot check" in line for line in logged.output))  # another thread writes the log
         self.assertEqual([call["fair"] for call in self.calls], [True, True])
 
+    def test_the_durations_of_a_push_are_seconds_or_strings(self):
+        self.fake(lambda _: {}).declare("q", push_grace=60, push_timeout="5m")
+        self.assertEqual((self.calls[0]["push_grace"], self.calls[0]["push_timeout"]), ("60000ms", "5m"))
+
     def test_both_clients_list_all_pages_of_schedules(self):
         first = {"schedules": [SCHEDULE], "next": "a"}
         last = {"schedules": [{**SCHEDULE, "name": "b"}]}

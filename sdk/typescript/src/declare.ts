@@ -51,7 +51,7 @@ export interface QueueOptions {
   configs?: Record<string, string> | undefined;
 }
 
-const DURATIONS = ["visibility", "maxRunningTime", "retryFor", "backoff", "maxBackoff", "dedupWindow", "replaceWaiting", "keepResults", "ttl"];
+const DURATIONS = ["visibility", "maxRunningTime", "retryFor", "backoff", "maxBackoff", "dedupWindow", "replaceWaiting", "keepResults", "ttl", "pushTimeout", "pushGrace"];
 
 interface Made {
   notes?: string[];
@@ -69,7 +69,9 @@ export function bodyOf(options: Omit<QueueOptions, "group">): Record<string, unk
   for (const [name, value] of Object.entries(settings)) {
     const field = name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
     if (!QUEUE_FIELDS.has(field)) refuseUnknown({ [name]: value });
-    body[field] = DURATIONS.includes(name) ? duration(name, value as number) : value;
+    // QueueOptions does not list the push settings. Their durations may also be strings, such as "5m".
+    const isVerbatim = name.startsWith("push") && (typeof value === "string" || value === null);
+    body[field] = DURATIONS.includes(name) && !isVerbatim ? duration(name, value as number) : value;
   }
   return body;
 }

@@ -107,6 +107,14 @@ test("declare goes on with a warning if Fanfold 0.5 does not know ifDeleted", li
   assert.deepEqual(calls.map((call) => call.fair), [true, true]);
 });
 
+test("the durations of a push are milliseconds or strings", limit, async (t) => {
+  const { urls, calls } = await fake(t, () => ({}));
+  const queue = new Fanfold({ urls });
+  await queue.declare("q", { pushGrace: 60_000, pushTimeout: "5m" });
+  await queue.close();
+  assert.deepEqual([calls[0].push_grace, calls[0].push_timeout], ["60000ms", "5m"]);
+});
+
 test("listSchedules reads all pages", limit, async (t) => {
   const { queue } = await fake(t, (call) => (call.after ? { schedules: [{ name: "b" }] } : { schedules: [{ name: "a", every: "1m30s" }], next: "a" }));
   const listed = [];

@@ -273,6 +273,7 @@ func TestPauseAndSettings(t *testing.T) {
 	const lock = "/queue/setting?topic=settings&config=share.record.lock.duration.ms"
 	b.post(lock, "value", "2m").want(200)
 	b.get("/queue/settings?topic=settings").want(200, "Visibility timeout", "120000 (2m)")
+	b.get("/queue/settings?topic=settings&q=fanfold.length.max.bytes").want(200, "Maximum size", "no limit")
 	b.post(lock, "value", "soon").want(400)
 	b.post(lock, "value", "1ms").want(400)
 	b.get(lock).want(200, `value="120000"`, "reset=1")

@@ -78,6 +78,31 @@ func TestErrorsNameTheField(t *testing.T) {
 	})
 }
 
+func TestNumberInPlaceOfDuration(t *testing.T) {
+	withAPI(t, 1, "", func(s *apiRig) {
+		check := func(request, body, field string) {
+			detail := s.want(1, request, fmt.Sprintf(body, field), http.StatusBadRequest).Detail
+			if want := field + ` has a JSON number where a duration such as "30s" is expected`; !strings.Contains(detail, want) {
+				s.T.Errorf("%s has the error %q; want %q", request, detail, want)
+			}
+		}
+		const plain = `{%q:3600}`
+		for _, row := range setting.Fields() {
+			if row.Kind == setting.Duration {
+				check("PUT /v1/queues/q", plain, row.Field)
+			}
+		}
+		check("PUT /v1/queues/q", plain, "retry_for")
+		check("PUT /v1/queues/q", plain, "push_timeout")
+		check("PUT /v1/schedules/s", plain, "every")
+		check("POST /v1/queues/q/nack", plain, "delay")
+		check("POST /v1/queues/q/snooze", plain, "delay")
+		check("POST /v1/queues/q/extend", plain, "visibility")
+		check("POST /v1/topics/q/batch", `{"messages":[{%q:3600}]}`, "delay")
+		check("POST /v1/topics/q/batch", `{"messages":[{%q:3600}]}`, "ttl")
+	})
+}
+
 func TestNotesAndWarningsNameTheField(t *testing.T) {
 	withAPI(t, 1, `{"max_length":"1"}`, func(s *apiRig) {
 		check := func(text string, fields ...string) {

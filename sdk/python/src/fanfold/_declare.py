@@ -18,9 +18,17 @@ DURATIONS = (
     "replace_waiting",
     "keep_results",
     "ttl",
+    "push_timeout",
+    "push_grace",
 )
-# Fields of the HTTP API that QueueOptions does not list. They are sent as they are.
+# Fields of the HTTP API that QueueOptions does not list. Their durations may also be strings, such as "5m".
 OTHER_FIELDS = ("from", "push", "push_timeout", "push_grace", "push_secret", "new_push_secret", "take_over_push")
+
+
+def _value_of(name: str, value: object) -> object:
+    if name not in DURATIONS or (name in OTHER_FIELDS and isinstance(value, str)):
+        return value
+    return duration(name, value)
 
 
 def body_of(settings: QueueOptions) -> Json:
@@ -29,7 +37,7 @@ def body_of(settings: QueueOptions) -> Json:
         raise TypeError("replace_waiting is a time limit in seconds, such as 600, or 0 to turn it off")
     if isinstance(settings.get("keep_results"), bool):
         raise TypeError("keep_results is a time in seconds, such as 86400, or 0 to turn it off")
-    body = {name: duration(name, value) if name in DURATIONS else value for name, value in settings.items()}
+    body = {name: _value_of(name, value) for name, value in settings.items()}
     if "start" in body:
         body["from"] = body.pop("start")
     if isinstance(body.get("max_length"), int):

@@ -104,6 +104,23 @@ def undecorated():
     note("forbidden")
 """
 
+# Python 3.14 evaluates these annotations only when something reads them.
+TYPED_TASKS = """
+from typing import TYPE_CHECKING
+from django.tasks import task
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from django.tasks import TaskContext
+
+@task
+def reverse(ids: Sequence[int]) -> Sequence[int]:
+    return ids[::-1]
+
+@task(takes_context=True)
+async def reverse_async(context: TaskContext, ids: Sequence[int]) -> Sequence[int]:
+    return ids[::-1]
+"""
+
 PRELUDE = """
 import asyncio, datetime, unittest
 from django.tasks import default_task_backend, task_backends
@@ -233,6 +250,20 @@ for result in (later, flaky.using(queue_name="slow").enqueue(0)):
     raises(TaskResultDoesNotExist, "without a result", ended, result)
 for wrong in ("", 7, "other:0:0", "default:0:99:a", "default:99:0:a", name_of(good), name_of(good) + ":a"):
     raises(TaskResultDoesNotExist, ".", default_task_backend.get_result, wrong)
+""")
+
+    def test_types_may_be_imported_only_for_type_checkers(self):
+        self.client.declare("default", keep_results=3600, max_deliveries=1, priorities=True)
+        self.write("shop/typed.py", TYPED_TASKS)
+        self.worker()
+        self.shell("""
+from shop.typed import reverse, reverse_async
+for one in (reverse, reverse_async):
+    raises(TypeError, "invalid arguments.*ids", one.enqueue)
+    result = one.enqueue([1, 2])
+    default_task_backend.client.wait(result.id.rpartition(":")[0])
+    result.refresh()
+    assert result.return_value == [2, 1], result
 """)
 
 

@@ -22,6 +22,7 @@ from functools import partial
 from typing import Any, NamedTuple
 from uuid import UUID
 
+from ._annotations import field_hint, function_hint, signature
 from ._wire import Json
 
 Convert = Callable[[Any], Any]
@@ -213,6 +214,8 @@ def _pydantic(model: Any) -> Codec:
                 return encoded
         raise Mismatch(f"this {model.__name__} would arrive changed; does it have a secret or excluded field?")
 
+    if not getattr(model, "__pydantic_complete__", True):
+        model.model_rebuild()  # raises NameError if a field's type is undefined, with which every job would fail
     return Codec(encode, decode)
 
 
@@ -267,19 +270,23 @@ class _Compiler:
         return _object("field", {key: self.codec(hint) for key, hint in typing.get_type_hints(kind).items()}, required)
 
     def _dataclass(self, kind: Any) -> Codec:
-        parameters = inspect.signature(kind).parameters
-        fields = self.parameters("field", parameters.values(), typing.get_type_hints(kind))
+        parameters = signature(kind).parameters
+        fields = self.parameters("field", parameters.values(), lambda field: field_hint(kind, field.name))
         return Codec(
             lambda value: fields.encode({name: getattr(_exactly(kind, value), name) for name in parameters}),
             lambda value: kind(**fields.decode(value)),
         )
 
-    def parameters(self, noun: str, parameters: abc.Iterable[inspect.Parameter], hints: Json) -> Codec:
+    def parameters(self, noun: str, parameters: abc.Iterable[inspect.Parameter], hint_of: Convert) -> Codec:
         fields = {}
         required = set()
         others = None
         for parameter in parameters:
-            codec = self.codec(hints.get(parameter.name, Any))
+            try:
+                codec = self.codec(hint_of(parameter))
+            except NameError as error:
+                problem = str(error).partition("\n")[0]  # Pydantic appends a link
+                raise NameError(f'{noun} "{parameter.name}": {problem}') from None
             if parameter.kind in (parameter.POSITIONAL_ONLY, parameter.VAR_POSITIONAL):
                 raise TypeError(f"arguments are sent by name, so {parameter.name} cannot be positional-only")
             if parameter.kind is parameter.VAR_KEYWORD:
@@ -291,15 +298,10 @@ class _Compiler:
         return _object(noun, fields, required, others)
 
 
-def _resolve(function: Callable[..., object], annotations: Json) -> Json:
-    namespace = getattr(inspect.unwrap(function), "__globals__", {})
-    return typing.get_type_hints(types.SimpleNamespace(__annotations__=annotations), namespace)
-
-
 def return_codec(function: Callable[..., object]) -> Codec:
     """A return type that is missing, unsupported or imported only for type checkers allows JSON's own types."""
     try:
-        hint = _resolve(function, {"return": inspect.signature(function).return_annotation})["return"]
+        hint = function_hint(function, signature(function).return_annotation)
         kind: object = typing.get_origin(hint)
         if kind in (abc.Awaitable, abc.Coroutine):
             hint = typing.get_args(hint)[-1]
@@ -313,12 +315,10 @@ class Arguments:
 
     def __init__(self, function: Callable[..., object]) -> None:
         """Raises TypeError for an unsupported parameter, and NameError for an annotation that is not defined."""
-        parameters = inspect.signature(function).parameters.values()
-        # The return type is left out, because it may be imported only for type checkers.
-        annotated = {one.name: one.annotation for one in parameters if one.annotation is not one.empty}
-        hints = _resolve(function, annotated)
+        parameters = signature(function).parameters.values()
         self._positional = [one.name for one in parameters if one.kind is one.POSITIONAL_OR_KEYWORD]
-        self._codec = _Compiler().parameters("argument", parameters, hints)
+        compiler = _Compiler()
+        self._codec = compiler.parameters("argument", parameters, lambda one: function_hint(function, one.annotation))
 
     def encode(self, args: tuple[object, ...], kwargs: Json) -> Json:
         if len(args) > len(self._positional):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import re
 import secrets
 import time
@@ -22,6 +21,7 @@ from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
 
+from .._annotations import signature
 from .._client import Fanfold
 from .._history import job_info_of, task_of
 from .._options import PublishOptions, QueueOptions, check_options
@@ -88,7 +88,7 @@ def _check_arguments(task: Task[..., Any], args: Any, kwargs: Json) -> None:
     """Refuses a call with which every attempt would fail. A decorator may add arguments, so its signature counts."""
     context = [None] if task.takes_context else []
     try:
-        inspect.signature(task.func, follow_wrapped=False).bind(*context, *args, **kwargs)
+        signature(task.func, follow_wrapped=False).bind(*context, *args, **kwargs)
     except TypeError as error:
         raise TypeError(f'invalid arguments for task "{task.module_path}": {error}') from None
 

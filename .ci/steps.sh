@@ -371,6 +371,7 @@ install_kubernetes() {
 # step_libraries tests each library by itself, and then all of them on clusters.
 step_libraries() {
   for language in typescript python; do check bash .ci/libraries.sh "$language"; done
+  check bash .ci/libraries.sh django
   check bash interop/libraries/setup.sh
   check install_postgres
   PATH=$PATH:$cache/postgres/bin
@@ -378,7 +379,6 @@ step_libraries() {
     inside interop run_gate libraries ci
     return
   fi
-  check bash .ci/libraries.sh django
   check install_nginx
   check install_uwsgi
   PATH=$PATH:$cache/nginx/sbin:$cache/uwsgi/bin # uWSGI comes last, because it has its own python3

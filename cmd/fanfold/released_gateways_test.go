@@ -35,7 +35,7 @@ type servedList struct {
 var servedLists = []servedList{
 	{"sqs", servesAction("2012-11-05"), []string{"Absent"}, "gateway/sqs/gateway.go", `"([A-Z]\w+)"`, "$1"},
 	{"sns", servesAction("2010-03-31"), []string{"Absent", "CreatePlatformEndpoint"}, "gateway/sns/gateway.go", `"([A-Z]\w+)"`, "$1"},
-	{"amqp", servesMethod, []string{"10.99 Absent", "60.99 Absent"}, "gateway/amqp/frame/method.go", `(\w+) +Method = (\d+)<<16 \| (\d+)`, "$2.$3 $1"},
+	{"amqp", servesMethod, []string{"10.99 Absent", "60.99 Absent"}, "formats/amqp/frame/method.go", `(\w+) +Method = (\d+)<<16 \| (\d+)`, "$2.$3 $1"},
 	{"routes", servesRoute, []string{"GET /absent", "POST /metrics"}, "web/routes.go", `"([A-Z]+ /\S*)"`, "$1"},
 	{"console", servesRoute, []string{"GET /queue/absent", "POST /queue/absent"}, "web/console/*.go", `[{(]"([A-Z]+ /[a-z/]*)(\{\$\})?",`, "$1"},
 	{"http", servesRoute, []string{"GET /v1/absent", "PUT /v1/queues"}, "gateway/httpapi/routes.go", `\{"([A-Z]+)", "(\S+)"`, "$1 $2"},

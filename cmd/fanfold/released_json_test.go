@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/internal/outbox"
 	"github.com/fanfold/fanfold/internal/queue/advice"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
+	"github.com/fanfold/fanfold/internal/queue/jobs/steps"
 	"github.com/fanfold/fanfold/log"
 )
 
@@ -73,6 +74,7 @@ var jsonOutputs = map[string]any{
 	"job retry":                   admin.ShownJob{},
 	"job run":                     admin.ShownJob{},
 	"job show":                    admin.ShownJob{},
+	"job wait":                    admin.ShownJob{},
 	"log dump":                    log.Item{},
 	"log verify":                  []verified{},
 	"mirror check":                mirror.Checked{},
@@ -91,6 +93,7 @@ var jsonOutputs = map[string]any{
 	"queue peek":                  []admin.QueuedRecord{},
 	"queue purge":                 admin.PurgedQueue{},
 	"queue redrive":               jobs.Redriven{},
+	"queue retry-now":             steps.Retried{},
 	"queue rewind":                []jobs.RewoundPartition{},
 	"quota list":                  []admin.Quota{},
 	"schedule create":             admin.ShownSchedule{},

@@ -192,6 +192,7 @@ var (
 	_ *[]cluster.Listener                                                                                                       = &new(broker.NodeOptions).Listeners
 	_ *map[string]string                                                                                                        = &new(broker.NodeOptions).Static
 	_                                                                                                                           = &new(broker.NodeOptions).Peers
+	_ *string                                                                                                                   = &new(broker.NodeOptions).AuditEntry
 	_                                                                                                                           = &new(broker.NodeOptions).FS
 	_                                                                                                                           = &new(broker.NodeOptions).Store
 	_ *int                                                                                                                      = &new(broker.NodeOptions).MaxOpenFiles

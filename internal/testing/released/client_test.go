@@ -10,6 +10,7 @@ import (
 	context "context"
 	tls "crypto/tls"
 	sql "database/sql"
+	json "encoding/json"
 	client "github.com/fanfold/fanfold/client"
 	kgo "github.com/twmb/franz-go/pkg/kgo"
 	trace "go.opentelemetry.io/otel/trace"
@@ -90,6 +91,7 @@ var (
 	_ *int64     = &new(client.Depth).Delayed
 	_ *int64     = &new(client.Depth).Blocked
 	_ *time.Time = &new(client.Depth).Oldest
+	_ *int64     = &new(client.Depth).Retrying
 	_            = (*client.Envelope)(nil)
 	_ map[client.Envelope]bool
 	_ *string                                                                                       = &new(client.Envelope).ID
@@ -100,15 +102,21 @@ var (
 	_ *string                                                                                       = &new(client.Envelope).Causation
 	_ *error                                                                                        = &client.ErrBrokerTooOld
 	_ *error                                                                                        = &client.ErrCancelled
+	_ *error                                                                                        = &client.ErrInvalidArguments
+	_ *error                                                                                        = &client.ErrJobDead
 	_ *error                                                                                        = &client.ErrJobState
 	_ *error                                                                                        = &client.ErrLost
 	_ *error                                                                                        = &client.ErrNoJob
 	_ *error                                                                                        = &client.ErrNoQueue
+	_ *error                                                                                        = &client.ErrNoResult
 	_ *error                                                                                        = &client.ErrNoSchedule
+	_ *error                                                                                        = &client.ErrNoValue
+	_ *error                                                                                        = &client.ErrNotATask
 	_ *error                                                                                        = &client.ErrQueueFull
 	_ *error                                                                                        = &client.ErrRanTooLong
 	_ *error                                                                                        = &client.ErrShutdown
 	_ *error                                                                                        = &client.ErrUncertain
+	_ *error                                                                                        = &client.ErrUnknownTask
 	_ func(ctx context.Context, topic string, e client.Envelope, value any) (client.Message, error) = client.Event
 	_                                                                                               = (*client.Execer)(nil)
 	_ func(client.Execer, context.Context, string, ...any) (sql.Result, error)                      = client.Execer.ExecContext
@@ -136,6 +144,7 @@ var (
 	_ **client.Message                                                                              = &new(client.Job).Message
 	_ *[]client.JobState                                                                            = &new(client.Job).Others
 	_ *[]string                                                                                     = &new(client.Job).Notes
+	_ **client.Result                                                                               = &new(client.Job).Result
 	_                                                                                               = (*client.JobState)(nil)
 	_ map[client.JobState]bool
 	_ *string          = &new(client.JobState).Group
@@ -157,6 +166,7 @@ var (
 	_ func(*client.Jobs, context.Context, string, time.Time) (*client.Job, error)                          = (*client.Jobs).Reschedule
 	_ func(*client.Jobs, context.Context, string, client.RetryOptions) (*client.Job, error)                = (*client.Jobs).Retry
 	_ func(*client.Jobs, context.Context, string) (*client.Job, error)                                     = (*client.Jobs).RunNow
+	_ func(*client.Jobs, context.Context, string) (*client.Result, error)                                  = (*client.Jobs).Wait
 	_                                                                                                      = (*client.KeyStore)(nil)
 	_ map[client.KeyStore]bool
 	_ *client.Keys                                                                              = &new(client.KeyStore).Keys
@@ -199,6 +209,7 @@ var (
 	_ func(*client.Message, string)                                                             = (*client.Message).Reject
 	_ func(*client.Message, time.Duration, string)                                              = (*client.Message).Release
 	_ func(*client.Message, string, string)                                                     = (*client.Message).SetHeader
+	_ func(*client.Message, any)                                                                = (*client.Message).SetResult
 	_ func(*client.Message, time.Duration)                                                      = (*client.Message).Snooze
 	_ func(*client.Message, context.Context) error                                              = (*client.Message).Wait
 	_                                                                                           = (*client.Middleware)(nil)
@@ -207,6 +218,8 @@ var (
 	_                                                                                           = (*string)((*client.Missed)(nil))
 	_ func(cfg client.Config) (*client.Client, error)                                           = client.New
 	_ func(most int) *client.MemoryStore                                                        = client.NewMemoryStore
+	_ func() *client.Tasks                                                                      = client.NewTaskRecorder
+	_ func(c *client.Client, config client.TasksConfig) *client.Tasks                           = client.NewTasks
 	_                                                                                           = (*client.Options)(nil)
 	_ *string                                                                                   = &new(client.Options).Group
 	_ *int                                                                                      = &new(client.Options).Concurrency
@@ -227,6 +240,7 @@ var (
 	_ *string                 = &new(client.Published).Name
 	_ *bool                   = &new(client.Published).Duplicate
 	_ *bool                   = &new(client.Published).DuplicateUnknown
+	_ *string                 = &new(client.Published).Ref
 	_ *error                  = &new(client.Published).Err
 	_ func(int) time.Duration = client.QueueBackoff
 	_                         = (*client.QueueOptions)(nil)
@@ -239,6 +253,8 @@ var (
 	_ *int                    = &new(client.QueueOptions).Concurrency
 	_ *int                    = &new(client.QueueOptions).KeyConcurrency
 	_ *time.Duration          = &new(client.QueueOptions).DedupWindow
+	_ *time.Duration          = &new(client.QueueOptions).ReplaceWaiting
+	_ *time.Duration          = &new(client.QueueOptions).KeepResults
 	_ *time.Duration          = &new(client.QueueOptions).MaxRunningTime
 	_ *bool                   = &new(client.QueueOptions).NoDeadLetters
 	_ *string                 = &new(client.QueueOptions).DeadLetterQueue
@@ -260,6 +276,7 @@ var (
 	_ *string                 = &new(client.QueueOptions).PushSecret
 	_ *time.Duration          = &new(client.QueueOptions).PushTimeout
 	_ *time.Duration          = &new(client.QueueOptions).PushGrace
+	_ *time.Duration          = &new(client.QueueOptions).RetryFor
 	_                         = (*client.Receiver)(nil)
 	_ map[client.Receiver]bool
 	_ func(*client.Receiver, context.Context) error                    = (*client.Receiver).Close
@@ -277,6 +294,14 @@ var (
 	_ *int                                   = &new(client.Redriven).Locked
 	_ *bool                                  = &new(client.Redriven).Complete
 	_ func(err error) error                  = client.Reject
+	_                                        = (*client.Result)(nil)
+	_ *time.Time                             = &new(client.Result).Finished
+	_ *time.Duration                         = &new(client.Result).Duration
+	_ *string                                = &new(client.Result).Worker
+	_ *int                                   = &new(client.Result).Attempt
+	_ *json.RawMessage                       = &new(client.Result).Value
+	_ *string                                = &new(client.Result).ValueError
+	_ func(*client.Result, any) error        = (*client.Result).Decode
 	_ func(d time.Duration, err error) error = client.RetryAfter
 	_                                        = (*client.RetryOptions)(nil)
 	_ *[]byte                                = &new(client.RetryOptions).Value
@@ -315,29 +340,45 @@ var (
 	_ *int64                                                                             = &new(client.ScheduleInfo).OverlappingTicks
 	_                                                                                    = (*client.Schedules)(nil)
 	_ map[client.Schedules]bool
-	_ func(*client.Schedules, context.Context, client.Schedule) (*client.ScheduleInfo, error) = (*client.Schedules).Create
-	_ func(*client.Schedules, context.Context, string) error                                  = (*client.Schedules).Delete
-	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Get
-	_ func(*client.Schedules, context.Context) (all []*client.ScheduleInfo, _ error)          = (*client.Schedules).List
-	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Pause
-	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Reset
-	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).Resume
-	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).RunNow
-	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)          = (*client.Schedules).TakeOver
-	_                                                                                         = (*client.Search)(nil)
-	_ *string                                                                                 = &new(client.Search).ID
-	_ *[]byte                                                                                 = &new(client.Search).Key
-	_ *string                                                                                 = &new(client.Search).Filter
-	_ *[]string                                                                               = &new(client.Search).States
-	_ *string                                                                                 = &new(client.Search).After
-	_ *int                                                                                    = &new(client.Search).Most
-	_ func(ctx context.Context) <-chan struct{}                                               = client.ShuttingDown
-	_ func(d time.Duration) error                                                             = client.Snooze
-	_                                                                                         = (*client.Start)(nil)
-	_                                                                                         = (*int)((*client.Start)(nil))
-	_                                                                                         = (*client.Store)(nil)
-	_ func(client.Store, context.Context, string, func(context.Context) error) error          = client.Store.Once
-	_ func(ctx context.Context) *sql.Tx                                                       = client.Tx
+	_ func(*client.Schedules, context.Context, client.Schedule) (*client.ScheduleInfo, error)              = (*client.Schedules).Create
+	_ func(*client.Schedules, context.Context, string) error                                               = (*client.Schedules).Delete
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)                       = (*client.Schedules).Get
+	_ func(*client.Schedules, context.Context) (all []*client.ScheduleInfo, _ error)                       = (*client.Schedules).List
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)                       = (*client.Schedules).Pause
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)                       = (*client.Schedules).Reset
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)                       = (*client.Schedules).Resume
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)                       = (*client.Schedules).RunNow
+	_ func(*client.Schedules, context.Context, string) (*client.ScheduleInfo, error)                       = (*client.Schedules).TakeOver
+	_                                                                                                      = (*client.Search)(nil)
+	_ *string                                                                                              = &new(client.Search).ID
+	_ *[]byte                                                                                              = &new(client.Search).Key
+	_ *string                                                                                              = &new(client.Search).Filter
+	_ *[]string                                                                                            = &new(client.Search).States
+	_ *string                                                                                              = &new(client.Search).After
+	_ *int                                                                                                 = &new(client.Search).Most
+	_ func(ctx context.Context) <-chan struct{}                                                            = client.ShuttingDown
+	_ func(d time.Duration) error                                                                          = client.Snooze
+	_                                                                                                      = (*client.Start)(nil)
+	_                                                                                                      = (*int)((*client.Start)(nil))
+	_                                                                                                      = (*client.Store)(nil)
+	_ func(client.Store, context.Context, string, func(context.Context) error) error                       = client.Store.Once
+	_                                                                                                      = (*client.TaskCall)(nil)
+	_                                                                                                      = (*client.TaskOptions)(nil)
+	_ *string                                                                                              = &new(client.TaskOptions).Key
+	_ *string                                                                                              = &new(client.TaskOptions).ID
+	_ *time.Duration                                                                                       = &new(client.TaskOptions).Delay
+	_ *time.Duration                                                                                       = &new(client.TaskOptions).TTL
+	_ *uint8                                                                                               = &new(client.TaskOptions).Priority
+	_ *[]client.Header                                                                                     = &new(client.TaskOptions).Headers
+	_                                                                                                      = (*client.Tasks)(nil)
+	_ func(*client.Tasks, context.Context, ...client.TaskCall) []client.Published                          = (*client.Tasks).EnqueueBatch
+	_ func(*client.Tasks) []client.Message                                                                 = (*client.Tasks).Recorded
+	_ func(*client.Tasks, context.Context, client.Schedule, client.TaskCall) (*client.ScheduleInfo, error) = (*client.Tasks).Schedule
+	_ func(*client.Tasks, context.Context, client.Options, ...string) error                                = (*client.Tasks).Work
+	_                                                                                                      = (*client.TasksConfig)(nil)
+	_ *map[string]client.QueueOptions                                                                      = &new(client.TasksConfig).Queues
+	_ *client.Outbox                                                                                       = &new(client.TasksConfig).Outbox
+	_ func(ctx context.Context) *sql.Tx                                                                    = client.Tx
 )
 
 type clientExecer struct{}

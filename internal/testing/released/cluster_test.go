@@ -32,6 +32,7 @@ const (
 	_                      = cluster.ProducerIDBlockSize
 	_                      = cluster.QueueEntriesLevel
 	_                      = cluster.ReplaceNodeLevel
+	_                      = cluster.ReplacementLevel
 	_                      = cluster.RunningJobsLevel
 	_                      = cluster.SchedulePrefix
 	_ cluster.Account      = cluster.StoredAccount
@@ -195,6 +196,7 @@ var (
 	_ func(*cluster.Image, int32) bool                                               = (*cluster.Image).Draining
 	_ func(*cluster.Image) bool                                                      = (*cluster.Image).EverHadUsers
 	_ func(*cluster.Image) bool                                                      = (*cluster.Image).EverRemovedNodes
+	_ func(*cluster.Image) []cluster.DefinitionChange                                = (*cluster.Image).FailoverHold
 	_ func(*cluster.Image) uint16                                                    = (*cluster.Image).FeatureLevel
 	_ func(*cluster.Image, string) map[string]string                                 = (*cluster.Image).GroupConfigs
 	_ func(*cluster.Image, string) *cluster.Unchanged                                = (*cluster.Image).GroupUnchanged
@@ -202,6 +204,7 @@ var (
 	_ func(*cluster.Image) []string                                                  = (*cluster.Image).GroupsWithConfigs
 	_ func(*cluster.Image, string, uint64) bool                                      = (*cluster.Image).HasUserSince
 	_ func(*cluster.Image) cluster.Hold                                              = (*cluster.Image).Hold
+	_ func(*cluster.Image) bool                                                      = (*cluster.Image).HoldsDelays
 	_ func(*cluster.Image) uint64                                                    = (*cluster.Image).Index
 	_ func(*cluster.Image, string) bool                                              = (*cluster.Image).IsMirror
 	_ func(*cluster.Image, *cluster.Image) iter.Seq[string]                          = (*cluster.Image).MirrorsChangedSince
@@ -228,6 +231,7 @@ var (
 	_ func(*cluster.Image) uint16                                                    = (*cluster.Image).RaisableFeatureLevel
 	_ func(*cluster.Image) string                                                    = (*cluster.Image).ReceiptKey
 	_ func(*cluster.Image, [16]byte) (cluster.RemovedNode, bool)                     = (*cluster.Image).Removed
+	_ func(*cluster.Image) []cluster.RemovedNode                                     = (*cluster.Image).RemovedNodes
 	_ func(*cluster.Image, string, []cluster.Node) (_ *cluster.Image, _ error)       = (*cluster.Image).Restored
 	_                                                                                = (*cluster.Image).RunAs
 	_ func(*cluster.Image) []byte                                                    = (*cluster.Image).Snapshot

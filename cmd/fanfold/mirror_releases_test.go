@@ -41,10 +41,21 @@ func TestMirrorOfAQueueBelowTheFeatureLevel(t *testing.T) {
 // The last release gives and gets the states of jobs, so no finished job runs again.
 func TestMirrorOfAQueueWithTheLastRelease(t *testing.T) {
 	longtest.FromCI(t, "it builds the last release")
+	checkMirrorWithStates(t, proctest.LastRelease)
+}
+
+// Release 0.6 is the oldest that copies the states of jobs.
+func TestMirrorOfAQueueSkipsARelease(t *testing.T) {
+	longtest.FromCI(t, "it builds an old release")
+	checkMirrorWithStates(t, proctest.HistoriesRelease)
+}
+
+// checkMirrorWithStates mirrors a queue from a release to today's program, and the other way round.
+func checkMirrorWithStates(t *testing.T, release string) {
 	for _, older := range []string{"source", "target"} {
 		t.Run(older, func(t *testing.T) {
 			t.Parallel()
-			source, target := newServerOf(t, proctest.LastRelease), newServer(t)
+			source, target := newServerOf(t, release), newServer(t)
 			source.start()
 			target.start()
 			if older == "target" {
@@ -56,8 +67,8 @@ func TestMirrorOfAQueueWithTheLastRelease(t *testing.T) {
 }
 
 func TestMirrorReportsAQueueThatAnOldTargetWouldRefuse(t *testing.T) {
-	longtest.FromCI(t, "it builds the last release")
-	source, target := newServer(t), newServerOf(t, proctest.LastRelease)
+	longtest.FromCI(t, "it builds an old release")
+	source, target := newServer(t), newServerOf(t, proctest.HistoriesRelease)
 	source.start()
 	target.start()
 	succeed(t, "", "queue", "create", "index", "--replace-waiting", "10m", "--brokers", source.address)

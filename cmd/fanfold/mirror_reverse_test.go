@@ -76,9 +76,9 @@ func TestGoingBackSavesUncopiedRecords(t *testing.T) {
 }
 
 func TestHoldBelowTheFeatureLevel(t *testing.T) {
-	longtest.FromCI(t, "it builds the last release")
+	longtest.FromCI(t, "it builds an old release")
 	t.Parallel()
-	s := newServerOf(t, proctest.LastRelease)
+	s := newServerOf(t, proctest.HistoriesRelease)
 	s.start()
 	s.stop()
 	s.via = nil

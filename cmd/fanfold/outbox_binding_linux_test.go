@@ -75,6 +75,12 @@ func outboxBesideLastRelease(s *outboxStage) {
 	s.alternateWith(proctest.LastRelease, func() { want(s.T, s.rebind(), "already bound") })
 }
 
+// Release 0.6 is the oldest whose relay keeps the binding.
+func outboxBesideFirstBoundRelease(s *outboxStage) {
+	longtest.FromCI(s.T, "it builds an old release")
+	s.alternateWith(proctest.HistoriesRelease, func() { want(s.T, s.rebind(), "already bound") })
+}
+
 // A relay of 0.5 does not know the binding, and erases it while it is active.
 func outboxBesideUnboundRelease(s *outboxStage) {
 	longtest.FromCI(s.T, "it builds an old release")

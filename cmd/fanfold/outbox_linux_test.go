@@ -175,6 +175,7 @@ func TestOutbox(t *testing.T) {
 		{"second_cluster", outboxSecondCluster},
 		{"replaced_cluster", outboxReplacedCluster},
 		{"last_release", outboxBesideLastRelease},
+		{"release_0_6", outboxBesideFirstBoundRelease},
 		{"release_0_5", outboxBesideUnboundRelease},
 		{"brokers_down", outboxBrokersDown},
 		{"other_schema", outboxOtherSchema},

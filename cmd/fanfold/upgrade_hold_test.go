@@ -24,11 +24,12 @@ func TestGoingBackWhileHeld(t *testing.T) {
 	goBackWhileHeld(t, proctest.LastRelease, proctest.LastReleaseLevel)
 }
 
-// TestGoingBackSkipsARelease does the same for a cluster that is upgraded straight from 0.5.
+// TestGoingBackSkipsARelease does the same for a cluster that is upgraded straight from 0.5 or 0.6.
 func TestGoingBackSkipsARelease(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds an old release")
-	goBackWhileHeld(t, proctest.MirrorsRelease, proctest.MirrorsReleaseLevel)
+	t.Run("0.6", func(t *testing.T) { goBackWhileHeld(t, proctest.HistoriesRelease, proctest.HistoriesReleaseLevel) })
+	t.Run("0.5", func(t *testing.T) { goBackWhileHeld(t, proctest.MirrorsRelease, proctest.MirrorsReleaseLevel) })
 }
 
 func goBackWhileHeld(t *testing.T, release string, level int) {
@@ -36,19 +37,38 @@ func goBackWhileHeld(t *testing.T, release string, level int) {
 	upgradeWithQueues(t, upgrade{release: release, level: level, hold: hold})
 }
 
-// TestUpgradeOfAHeldCluster upgrades a cluster of the last release whose own upgrade from 0.5 was never finalized.
+// TestUpgradeOfAHeldCluster upgrades a cluster whose previous upgrade was never finalized.
 // The hold must last, both ways back must stay open, and one finalization must reach today's level.
 func TestUpgradeOfAHeldCluster(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds an old release")
-	upgradeWithQueues(t, upgrade{release: proctest.MirrorsRelease, level: proctest.MirrorsReleaseLevel, hold: (*level10Load).tryTwoReleasesAndGoBack})
+	for _, c := range []heldUpgrade{
+		{"0.6 to the last release", proctest.HistoriesRelease, proctest.HistoriesReleaseLevel, proctest.LastRelease, proctest.LastReleaseLevel},
+		{"0.5 to the last release", proctest.MirrorsRelease, proctest.MirrorsReleaseLevel, proctest.LastRelease, proctest.LastReleaseLevel},
+		{"0.5 to 0.6", proctest.MirrorsRelease, proctest.MirrorsReleaseLevel, proctest.HistoriesRelease, proctest.HistoriesReleaseLevel},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			hold := func(l *level10Load, awaitProgress func(when string)) { l.tryTwoReleasesAndGoBack(c, awaitProgress) }
+			upgradeWithQueues(t, upgrade{release: c.from, level: c.fromLevel, hold: hold})
+		})
+	}
 }
 
-// tryTwoReleasesAndGoBack takes a 0.5 cluster to the last release with a hold, and on to today's program without the
-// setting. Then it goes back to 0.5, one release at a time, and forward to the last release again.
-func (l *level10Load) tryTwoReleasesAndGoBack(awaitProgress func(when string)) {
+// heldUpgrade is an upgrade between two releases that was never finalized. from and to are their commits.
+type heldUpgrade struct {
+	name      string
+	from      string
+	fromLevel int
+	to        string
+	toLevel   int
+}
+
+// tryTwoReleasesAndGoBack takes a cluster to a later release with a hold, and on to today's program without the
+// setting. Then it goes back in the same two steps, and forward to the later release again.
+func (l *level10Load) tryTwoReleasesAndGoBack(u heldUpgrade, awaitProgress func(when string)) {
 	f, t := l.fleet, l.t
-	oldest, last := viaRelease(t, proctest.MirrorsRelease), viaRelease(t, proctest.LastRelease)
+	oldest := viaRelease(t, u.from)
+	later := viaRelease(t, u.to)
 	rollTo := func(via []string, when string) {
 		f.roll(l.load, func(s *server) { s.via = via }, nil)
 		awaitProgress(when)
@@ -57,21 +77,21 @@ func (l *level10Load) tryTwoReleasesAndGoBack(awaitProgress func(when string)) {
 	holder := f.node(1)
 	withoutHold := holder.args
 	holder.args = slices.Concat(withoutHold, []string{"--set", "upgrade.hold=true"})
-	rollTo(last, "while the last release holds the level")
+	rollTo(later, "while the later release holds the level")
 	holder.args = withoutHold
-	l.awaitPendingFinalization(proctest.MirrorsReleaseLevel, proctest.LastReleaseLevel)
+	l.awaitPendingFinalization(u.fromLevel, u.toLevel)
 
 	f.roll(l.load, func(s *server) { s.via = nil }, func(s *server) {
-		if s == f.node(2) { // all nodes support the last release's level, but the upgrade must be finished first
+		if s == f.node(2) { // all nodes support the later release's level, but the upgrade must be finished first
 			fail(t, exitFailed, "node 3 runs an older release", "", "cluster", "finalize", "--brokers", f.addresses[2])
 		}
 	})
 	awaitProgress("while today's program keeps the hold")
-	l.awaitPendingFinalization(proctest.MirrorsReleaseLevel, node.FeatureLevel)
+	l.awaitPendingFinalization(u.fromLevel, node.FeatureLevel)
 
-	rollTo(last, "after going back one release")
+	rollTo(later, "after going back one release")
 	rollTo(oldest, "after going back two releases")
-	rollTo(last, "with the last release again")
+	rollTo(later, "with the later release again")
 }
 
 // tryAndGoBack upgrades all nodes while one of them holds the level, and then takes all of them back.
@@ -105,7 +125,11 @@ func (l *level10Load) tryAndGoBack(release string, level int, awaitProgress func
 // awaitPendingFinalization checks that the status shows a healthy cluster which waits for the operator, and that
 // it names the release to which the nodes can go back.
 func (l *level10Load) awaitPendingFinalization(held, available int) {
-	wayBack := map[int]string{proctest.MirrorsReleaseLevel: "rolled back to Fanfold 0.5", proctest.LastReleaseLevel: "rolled back to Fanfold 0.6"}[held]
+	wayBack := map[int]string{
+		proctest.MirrorsReleaseLevel:   "rolled back to Fanfold 0.5",
+		proctest.HistoriesReleaseLevel: "rolled back to Fanfold 0.6",
+		proctest.LastReleaseLevel:      "rolled back to Fanfold 0.7",
+	}[held]
 	l.require("the status shows the pending finalization", func() error {
 		r := fanfold(l.t, "", "cluster", "status", "-o", "json", "--brokers", l.fleet.addresses[0])
 		var s admin.Status

@@ -39,18 +39,27 @@ func TestRollingUpgrade(t *testing.T) {
 	upgradeWithQueues(t, upgrade{release: proctest.LastRelease, level: proctest.LastReleaseLevel, rolling: true})
 }
 
-// TestRollingUpgradeSkipsARelease rolls from 0.5. Today's nodes still serve at its feature level, so they do not
-// refuse to join its clusters.
+// TestRollingUpgradeSkipsARelease rolls from 0.5 and from 0.6. Today's nodes still serve at their feature levels,
+// so they do not refuse to join such clusters.
 func TestRollingUpgradeSkipsARelease(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds an old release")
-	upgradeWithQueues(t, upgrade{release: proctest.MirrorsRelease, level: proctest.MirrorsReleaseLevel, rolling: true})
+	t.Run("0.6", func(t *testing.T) {
+		upgradeWithQueues(t, upgrade{release: proctest.HistoriesRelease, level: proctest.HistoriesReleaseLevel, rolling: true})
+	})
+	t.Run("0.5", func(t *testing.T) {
+		upgradeWithQueues(t, upgrade{release: proctest.MirrorsRelease, level: proctest.MirrorsReleaseLevel, rolling: true})
+	})
 }
 
 // TestUpgradeByFullRestart upgrades clusters that are older than the last release:
 // all nodes stop, and then all start with today's program. Clients keep running throughout.
 func TestUpgradeByFullRestart(t *testing.T) {
 	t.Parallel()
+	t.Run("0.6", func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeWithQueues(t, upgrade{release: proctest.HistoriesRelease, level: proctest.HistoriesReleaseLevel})
+	})
 	t.Run("0.5", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")
 		upgradeWithQueues(t, upgrade{release: proctest.MirrorsRelease, level: proctest.MirrorsReleaseLevel})

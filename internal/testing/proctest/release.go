@@ -13,11 +13,17 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release, 0.6. Its programs and its data must work with today's code.
-const LastRelease = "6f1b94f2e3d9"
+// LastRelease is the commit of the newest release, 0.7. Its programs and its data must work with today's code.
+const LastRelease = "5d26893da209"
 
 // LastReleaseLevel is the feature level of a cluster that runs LastRelease.
-const LastReleaseLevel = 13
+const LastReleaseLevel = 14
+
+// HistoriesRelease is the commit of release 0.6, the first with job histories and the upgrade hold.
+const HistoriesRelease = "6f1b94f2e3d9"
+
+// HistoriesReleaseLevel is the feature level of a cluster that runs HistoriesRelease.
+const HistoriesReleaseLevel = 13
 
 // MirrorsRelease is the commit of release 0.5, the first with mirrors and the outbox. It is the oldest release whose
 // brokers today's command line and libraries accept.

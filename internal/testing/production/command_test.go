@@ -92,7 +92,7 @@ var commandRows = []row{
 		command("queue create @ -p 1"), wholeQueue, spread,
 		command("queue create @ --max-deliveries 7"), queueHas(config("share.delivery.count.limit", "7")),
 	}},
-	{"queue create (retry period) (unreleased)", toCreate, nil, steps{
+	{"queue create (retry period) (since 0.7)", toCreate, nil, steps{
 		command("queue create @ -p 1 --retry-for 8h"), wholeQueue, queueHas(config("share.delivery.count.limit", "22")),
 	}},
 	{"queue create (dry run) (newer)", toCreate, nil, steps{command("queue create @ --dry-run", "would create"), topicGone("@")}},
@@ -129,8 +129,8 @@ var commandRows = []row{
 	{"queue purge (dead letters)", toRedrive, deadJob, steps{command("queue purge @ --dead-letters --yes"), dead(0)}},
 	{"queue redrive", toRedrive, deadJob, steps{command("queue redrive @ --yes"), ready("@", 1), dead(0)}},
 	{"queue redrive (republish)", toRedrive + "; write topic @", deadJob, steps{command("queue redrive @ --republish --yes"), ready("@", 1), dead(0)}},
-	{"queue retry-now (unreleased)", toRetryNow, retryingJob, steps{command("queue retry-now @ --reason timeout --yes", "retried: 1 job"), ready("@", 1)}},
-	{"job wait (unreleased)", toLookUp, succeededJob, steps{command("job wait @:0:0", "^the-result")}},
+	{"queue retry-now (since 0.7)", toRetryNow, retryingJob, steps{command("queue retry-now @ --reason timeout --yes", "retried: 1 job"), ready("@", 1)}},
+	{"job wait (since 0.7)", toLookUp, succeededJob, steps{command("job wait @:0:0", "^the-result")}},
 	{"job show (dead) (newer)", toLookUp, deadJob, steps{command("job show @:0:0", `state +dead`, "bad-address", "!note")}},
 	{"job show (history) (since 0.6)", toPeek, deadJob, steps{command("job show @:0:0 --full", `rejected +yes +bad-address`)}},
 	{"job show, job find (newer)", toPeek, all(deadJob, addJob), steps{
@@ -143,7 +143,7 @@ var commandRows = []row{
 	{"job cancel (running) (newer)", toChangeJob, all(queueWithJob, take), steps{
 		fails(command("job cancel @:0:0"), "--running"), command("job cancel @:0:0 --running", "cancelled"),
 	}},
-	{"queue create (replacement) (unreleased)", toCreate + "; write topic @", queue, steps{
+	{"queue create (replacement) (since 0.7)", toCreate + "; write topic @", queue, steps{
 		api("POST /v1/topics/@/messages?key=a", "old"), api("POST /v1/topics/@/messages?key=a", "new"),
 		command("queue create @ --replace-waiting 10m --dry-run", `would remove 1 job .*replacement`), ready("@", 2),
 		command("queue create @ --replace-waiting 10m"), ready("@", 1), queueHas(`"replaced":1`),
@@ -300,7 +300,7 @@ var clusterRows = []row{
 	{"backup create, backup verify, cluster resume (newer)", "alter cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup create {folder}", `Backup \d+`), command("backup verify {folder}", "is whole"), command("cluster resume", "is not on hold|holds nothing back"),
 	}},
-	{"cluster hold (unreleased)", "alter cluster", well, steps{command("cluster hold", "on hold"), command("cluster resume", "is resumed")}},
+	{"cluster hold (since 0.7)", "alter cluster", well, steps{command("cluster hold", "on hold"), command("cluster resume", "is resumed")}},
 	{"backup keygen, backup create (the role, encrypted) (newer)", "read cluster", all(topicWithJob, well, backupFolder), steps{
 		command("backup keygen {folder}/key", "(?P<public>age1\\w+)"), command("backup create {folder} --encrypt-to {public}", `Backup \d+`),
 		command("backup verify {folder} --identity {folder}/key", "is whole"),

@@ -88,7 +88,7 @@ var httpRows = []row{
 		api("GET /metrics", "", "fanfold_logins_total"), api("GET /v1/groups/@/advice", "", `"group":"@"`), kedaIsActive,
 	}},
 	{"GET /debug/pprof/", "alter cluster", nil, steps{api("GET /debug/pprof/goroutine?debug=1", "", "goroutine profile")}},
-	{"PUT /v1/queues/{name} (retry period) (unreleased)", toCreate, nil, steps{
+	{"PUT /v1/queues/{name} (retry period) (since 0.7)", toCreate, nil, steps{
 		api("PUT /v1/queues/@", `{"partitions":1,"retry_for":"8h"}`), wholeQueue, queueHas(config("share.delivery.count.limit", "22")),
 	}},
 	{"PUT /v1/queues/{name}", toCreate, nil, steps{

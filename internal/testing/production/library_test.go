@@ -33,8 +33,8 @@ var libraryRows = []row{
 	{"PublishJobs (since 0.6)", toPublish, command("queue create @ -p 1 --dedup-window 5m"), steps{
 		library("PublishJobs", "Name:@:0:0 Duplicate:false DuplicateUnknown:false", "Name:@:0:0 Duplicate:true"),
 	}},
-	{"SetResult (unreleased)", toWork, all(keepsResults, publish), steps{library("SetResult"), asAdmin(command("job wait @:0:0", "^the-result"))}},
-	{"Wait, Decode (result) (unreleased)", toLookUp, succeededJob, steps{library("Wait", "the-result")}},
+	{"SetResult (since 0.7)", toWork, all(keepsResults, publish), steps{library("SetResult"), asAdmin(command("job wait @:0:0", "^the-result"))}},
+	{"Wait, Decode (result) (since 0.7)", toLookUp, succeededJob, steps{library("Wait", "the-result")}},
 	{"Jobs, Get, Find, Name (newer)", toPeek, all(deadJob, addJob), steps{
 		library("Get", "State:dead .*bad-address"), library("Find", "@:0:0 dead", "@:0:1 ready"),
 	}},

@@ -43,7 +43,7 @@ var (
 
 // reverseRows put the cluster on hold, so they run alone.
 var reverseRows = []row{
-	{"mirror reverse (unreleased)", toMirror + "; alter cluster", all(
+	{"mirror reverse (since 0.7)", toMirror + "; alter cluster", all(
 		startSource, atSource(readerAtSource, command("acl add mirror describe cluster")), failedOver), steps{
 		command("cluster hold"), spread,
 		command("mirror reverse @ --yes --save-to {folder}"+from, "uncopied records of @", "Replaced 1 topic"),

@@ -39,6 +39,8 @@ func (c clients) lacks(r row) bool {
 		return c.release == proctest.GatewaysRelease
 	case strings.HasSuffix(r.name, "(since 0.6)"):
 		return c.release == proctest.GatewaysRelease || c.release == proctest.MirrorsRelease
+	case strings.HasSuffix(r.name, "(since 0.7)"):
+		return c.release == proctest.GatewaysRelease || c.release == proctest.MirrorsRelease || c.release == proctest.HistoriesRelease
 	}
 	return strings.HasSuffix(r.name, "(unreleased)") && c.release != ""
 }
@@ -75,7 +77,10 @@ func TestProduction(t *testing.T) {
 	t.Run("reverse", func(t *testing.T) { cl.run(t, reverseRows, clients{alone: true}) })
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
 	t.Run("released", func(t *testing.T) {
-		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go")
+		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go", "results.go")
+	})
+	t.Run("0.6", func(t *testing.T) {
+		cl.runReleased(t, proctest.HistoriesRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go")
 	})
 	t.Run("0.5", func(t *testing.T) {
 		cl.runReleased(t, proctest.MirrorsRelease, "main.go", "jobs.go", "running.go", "warnings.go")

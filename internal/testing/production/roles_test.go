@@ -37,15 +37,15 @@ var roleRows = []row{
 		command("produce @"), publish, sqs("GetQueueUrl", `"QueueName":"@"`, "/@"), sqsSend, connected(amqpPublish("", "@")), consolePublish,
 	), ready("@", 5)}},
 	{"producer (SNS)", "--producer @-t", snsSubscribed, steps{balanced(snsPublish), ready("@", 1)}},
-	{"observer (unreleased)", "--observer @", succeededJob, steps{balanced(
+	{"observer (since 0.7)", "--observer @", succeededJob, steps{balanced(
 		command("job wait @:0:0", "^the-result"), command("job show @:0:0", "result +the-result"),
 		api("GET /v1/jobs/@:0:0?wait=30s", "", `"ending":"succeeded"`, `"value":"the-result"`),
 		addJob, fails(take, "group"), ready("@", 1),
 	)}},
-	{"worker (results) (unreleased)", "--worker @", all(keepsResults, publish), steps{
+	{"worker (results) (since 0.7)", "--worker @", all(keepsResults, publish), steps{
 		take, ackWithResult, asAdmin(command("job wait @:0:0", "^the-result")),
 	}},
-	{"operator (results) (unreleased)", "--operator @", nil, steps{keepsResults, publish, take, ackWithResult, command("job wait @:0:0", "^the-result")}},
+	{"operator (results) (since 0.7)", "--operator @", nil, steps{keepsResults, publish, take, ackWithResult, command("job wait @:0:0", "^the-result")}},
 	{"worker", "--worker @", queueWithJob, steps{balanced(
 		take, ack, ready("@", 0),
 		addJob, sqs("GetQueueUrl", `"QueueName":"@"`, "/@"), sqsReceive(queueURL), sqsDelete, ready("@", 0),

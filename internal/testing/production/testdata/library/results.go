@@ -6,6 +6,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 )
 
+// Release 0.7 is compiled with this file, so it may use only what that release has.
 func init() {
 	others := newer
 	newer = func(ctx context.Context, c *client.Client, name, queue string) (bool, error) {

@@ -24,11 +24,14 @@ type storedRelease struct {
 	hooks   *pushEndpoint
 
 	outboxIsBound bool // the release's relay has stored its cluster in the outbox
+	hasLevel14    bool // the sample is of release 0.7 or later
 }
 
 // openStoredRelease opens the data directories of such a sample, or restores its backup.
 func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
 	r := &storedRelease{t: t, hooks: newPushEndpoint(t)}
+	r.hasLevel14 = !slices.ContainsFunc([]string{tieringRelease, proctest.MirrorsRelease, proctest.HistoriesRelease},
+		func(commit string) bool { return strings.Contains(archive, commit) })
 	if strings.HasPrefix(filepath.Base(archive), "cluster-") {
 		r.openCluster(archive, fromBackup)
 	} else {
@@ -56,6 +59,10 @@ func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
 		r.checkHistories()
 		r.checkStandby()
 	}
+	if r.hasLevel14 {
+		r.checkResults()
+		r.checkReplacement()
+	}
 	if !fromBackup { // the outbox table is not part of a backup
 		t.Run("outbox", r.checkOutbox)
 	}
@@ -69,6 +76,12 @@ func (r *storedRelease) openNode(archive string, fromBackup bool) {
 	if fromBackup {
 		restoreStored(r.t, s.root, []*server{s}, nil)
 	}
+	if fromBackup && r.hasLevel14 {
+		// This backup has users and ACLs, but its secure field is false. If the restore had ignored the field,
+		// the flag would secure the node, and the checks below could not connect.
+		s.args = append(s.args, "--secure=new")
+		r.checkSecuredBackup()
+	}
 	checkStoredNode(r.t, s)
 }
 
@@ -81,6 +94,8 @@ func (r *storedRelease) openCluster(archive string, fromBackup bool) {
 	}
 	if fromBackup {
 		restoreStored(r.t, f.root, f.nodes, f.seeds)
+	} else if r.hasLevel14 {
+		checkReplacedDirectory(f)
 	}
 	checkStoredCluster(r.t, f)
 }

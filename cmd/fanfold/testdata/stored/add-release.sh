@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Gives a running cluster a schedule, a queue that pushes, a tiered topic, a snoozed job, job histories and mirrors.
-# It also writes the dump of an outbox table and a key for backups: add-release.sh FANFOLD.
+# Gives a running cluster a schedule, a queue that pushes, a tiered topic, a snoozed job, job histories, job results,
+# a replacing queue and mirrors. It also writes the dump of an outbox table and a key for backups: add-release.sh FANFOLD.
 # make-level-3.sh and make-cluster.sh run it in the folder of their sample.
 # FANFOLD_DATABASE must be the URL of an empty PostgreSQL database, and the ports 19595 to 19599 must be free.
 set -euo pipefail
@@ -69,6 +69,19 @@ take "$api/crashing" 1s
 take "$api/crashing" 1s
 await '"state": "ready"' "$fanfold" job show crashing:0:0 -o json
 for queue in declined crashing; do "$fanfold" job show "$queue:0:0" -o json >"history-$queue.txt"; done
+
+# Job results, kept for the longest possible time: the first job has returned a value, and the second one waits.
+"$fanfold" queue create reports --partitions 1 --keep-results 366d
+printf 'finished\nwaiting\n' | "$fanfold" produce reports -q
+receipt=$(take "$api/reports" 1m)
+date -u -d '+366 days' +%FT%TZ >result-kept-until.txt
+curl -fsS "$api/reports/ack" -d "{\"receipts\": [\"$receipt\"], \"results\": [{\"value\": {\"rows\": 42}}]}"
+"$fanfold" job show reports:0:0 -o json >result.txt
+
+# A replacing queue, with a replaced job and a waiting job.
+"$fanfold" queue create reindex --partitions 1 --replace-waiting 366d
+printf 'version 1\nversion 2\n' | "$fanfold" produce reindex --key product-7 -q
+until "$fanfold" queue describe reindex -o json | jq -e '.removed.replaced == 1 and .ready == 1' >/dev/null; do sleep 0.1; done
 
 # serve PORT starts a cluster that is not part of the sample. Its HTTP API has the next port.
 serve() {

@@ -4,7 +4,7 @@
 #   bash cmd/fanfold/testdata/stored/make-cluster.sh /tmp/old-fanfold cluster-format-1.tar.gz
 #
 # With a third argument it also has the entries of queues and tombstones, both in the metadata's snapshot and in its
-# log. With a fourth it has what add-release.sh makes, and an encrypted backup.
+# log. With a fourth it has what add-release.sh makes, an encrypted backup, and the former directory of a replaced node.
 # It needs free ports: 19592 to 19594, 19692 to 19694, and 19792 to 19794.
 set -euo pipefail
 
@@ -32,6 +32,18 @@ list() { "$fanfold" consume "$@" -q -e -f '%t %p %o %T %K %k %S %s %h\n'; }
 
 for id in 1 2 3; do start $id; done
 for port in 19592 19692 19792; do FANFOLD_BROKERS=127.0.0.1:$port well; done
+
+# Node 2 is replaced. Its former directory stays in the sample, because the cluster must keep refusing it.
+if [ -n "${4:-}" ]; then
+  kill -9 "${pids[2]}"
+  wait "${pids[2]}" || true
+  mv node-2/data node-2/replaced
+  until "$fanfold" cluster replace 2 --execute; do sleep 0.5; done # it is refused until the node counts as down
+  start 2
+  for port in 19592 19692 19792; do FANFOLD_BROKERS=127.0.0.1:$port well; done
+  for id in 1 2 3; do jq -e '.replaced | length == 1' "node-$id/data/cluster.json"; done
+fi
+
 "$fanfold" topic create orders --partitions 3 -c retention.ms=-1 -c min.insync.replicas=2
 "$fanfold" topic create customers -c cleanup.policy=compact
 seq 40 | "$fanfold" produce orders -q -z lz4

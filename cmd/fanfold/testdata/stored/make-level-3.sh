@@ -7,8 +7,8 @@
 # With a number as third argument it also has a queue whose state is large: of twice that many
 # jobs, every other one was delayed, and the others are done. With a fourth it also has a job that was
 # taken over HTTP, and with a fifth what SQS, SNS and AMQP store. With a sixth, the last records of a topic are
-# only in the write-ahead log, as after a loss of power. With a seventh it also has what add-release.sh makes, and
-# an encrypted backup. It needs the free ports 19592, 19594, 19524 and 19572.
+# only in the write-ahead log, as after a loss of power. With a seventh it also has what add-release.sh makes,
+# an encrypted backup, and the backup of another node that ran with --secure. It needs the free ports 19592, 19594, 19524 and 19572.
 set -euo pipefail
 
 fanfold=$(realpath "$1") archive=$(realpath "$2") here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
@@ -111,5 +111,19 @@ wait "$broker" || true
 rm -rf "${folders[@]}"
 mv before/* .
 
-tar -czf "$archive" --owner=0 --group=0 "${folders[@]}" ${7:+backups sample.key outbox.sql} ./*.txt offsets-*.csv topics.json
+if [ -n "${7:-}" ]; then
+  echo 'correct horse' >admin-password.txt
+  : >out
+  "$fanfold" serve --secure --admin-password-file admin-password.txt --data-dir secured --listen "$FANFOLD_BROKERS" --http-listen off >out &
+  broker=$!
+  until grep -q 'Ctrl-C stops it' out; do sleep 0.1; done
+  as_admin() { "$fanfold" "$@" --login admin --password-file admin-password.txt --tls-ca secured/security/ca.crt; }
+  as_admin topic create salaries --partitions 1 -c retention.ms=-1
+  echo confidential | as_admin produce salaries -q
+  as_admin backup create secured-backups
+  kill "$broker"
+  wait "$broker"
+fi
+
+tar -czf "$archive" --owner=0 --group=0 "${folders[@]}" ${7:+backups secured-backups sample.key outbox.sql} ./*.txt offsets-*.csv topics.json
 du -h "$archive"

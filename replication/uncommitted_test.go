@@ -79,7 +79,8 @@ func TestClusterUncommittedIsBounded(t *testing.T) {
 				break
 			}
 			if asks = append(asks, a); len(asks)%100 == 0 {
-				synctest.Wait()
+				// The bound counts stored batches, and the last few are stored only after commitMost.
+				c.until(time.Second, "all stored", func() bool { return int(c.nodes[1].node.awaited.Load()) == len(asks) })
 			}
 		}
 		var known *protocol.Error

@@ -78,11 +78,12 @@ func TestFailoverKeepsTheNewestJobOfEachKey(t *testing.T) {
 	}
 }
 
+// The fault is in one topic only, because it holds back the copy. In all three, too few jobs would be copied.
 func TestPlantedFaultOfReplacedJobs(t *testing.T) {
 	longtest.FromCI(t, "it runs whole simulations to test the checker")
 	const tries = 30
 	for i := range uint64(tries) {
-		if strings.Contains(strings.Join(simulateFailover(t, 4*i+1, true, hideEnds("jobs")), "\n"), "is lost") {
+		if strings.Contains(strings.Join(simulateFailover(t, 4*i+1, true, hideEnds("jobs0")), "\n"), "is lost") {
 			return
 		}
 	}

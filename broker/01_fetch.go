@@ -174,6 +174,9 @@ func (f *fetchCall) readItem(it *fetchItem, unknown error, room int) {
 	if err == nil {
 		it.replica, err = f.srv.host.ReplicaOf(it.topic, it.number)
 	}
+	if err == nil {
+		err = f.srv.outageError(it.replica)
+	}
 	if err != nil {
 		it.result = unknownPartition(err)
 		return

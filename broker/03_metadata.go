@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -53,6 +54,9 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 		for i := range req.Topics {
 			resp.Topics = append(resp.Topics, s.requestedMetadata(ctx, &may, req.Version, &req.Topics[i], mayCreate))
 		}
+	}
+	if slices.ContainsFunc(resp.Topics, lacksLeader) {
+		c.sendElsewhere()
 	}
 	for i := range resp.Topics {
 		if req.IncludeTopicAuthorizedOperations && resp.Topics[i].ErrorCode == 0 {
@@ -142,7 +146,7 @@ func (s *Server) findOrCreate(ctx context.Context, may *access, version int16, a
 	if err := cluster.ValidateTopicName(name); err != nil {
 		return nil, err
 	}
-	if !mayCreate || host.IsInternalTopic(name) || !s.host.Settings().AutoCreateTopics {
+	if !mayCreate || s.health.Outage() != nil || host.IsInternalTopic(name) || !s.host.Settings().AutoCreateTopics {
 		return nil, protocol.Errorf(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition: topic '%s' does not exist.", name)
 	}
 	if !may.mayCluster(acl.Create) {

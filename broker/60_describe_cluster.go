@@ -47,6 +47,9 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 	var relays map[int32]int32
 	if req.IncludeFencedBrokers {
 		nodes, relays = s.node.Image().Nodes(), s.node.Relays()
+		if s.health.Stale() {
+			queuewire.SetStale(&resp.UnknownTags)
+		}
 		if may := c.access(); may.mayCluster(acl.Describe) {
 			s.node.TierStatus().Set(&resp.UnknownTags)
 			featurelevel.Of(s.node.Image()).Set(&resp.UnknownTags)
@@ -59,6 +62,9 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 			}
 			if via, ok := relays[n.ID]; ok {
 				queuewire.SetRelay(&b.UnknownTags, via)
+			}
+			if why := s.health.Silent(n.ID); why != nil {
+				queuewire.SetSilence(&b.UnknownTags, why.Error())
 			}
 			if slack := s.node.Slack(n.ID); slack > 0 && req.IncludeFencedBrokers {
 				queuewire.SetSlack(&b.UnknownTags, slack)

@@ -54,7 +54,7 @@ func describeClusterOrCall(ctx context.Context, k *call) answer {
 	case c.srv.queueCalls == nil:
 	case failure != nil:
 		a = &queuewire.Answer{Failure: failure}
-	case asked != nil:
+	case asked != nil && !c.sendElsewhere():
 		a = c.srv.queueCalls(ctx, c.caller(k), *asked)
 	}
 	if a != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/budget"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -29,6 +30,7 @@ type Server struct {
 	cfg           Config
 	log           *slog.Logger
 	metrics       *metrics
+	health        *node.Health  // set by Serve; nil for a single node, and for another program's Node
 	hostile       *wire.RateLog // reports what broken and hostile clients do
 	refused       *wire.RateLog // reports what the ACLs do not allow
 	budget        *budget.Budget
@@ -166,6 +168,7 @@ func (s *Server) Serve(node Node) {
 	if own, ok := node.(clockOwner); ok {
 		s.host.SetClock(own.Clock())
 	}
+	s.followHealth()
 	s.host.Start()
 	if p := s.cfg.Authorizer; p != nil && len(p.SuperUsers) == 0 && !p.AllowUncovered && node.Image().NumACLs() == 0 {
 		s.log.Warn("nobody may do anything: there is an authorizer, but no ACL, and no super user who could add one; set super.users")

@@ -22,7 +22,7 @@ const epochPerTransaction = 2
 // this one knowing.
 func (p *Partition) EndTransaction(epoch int32, m record.Marker, version int8, tag int, sink ProduceSink) {
 	batch := record.AppendMarker(make([]byte, 0, record.MarkerBytes), m, p.now().UnixMilli())
-	pd := &pending{acks: AcksAll, tag: tag, sink: sink, base: -1, appendTime: -1}
+	pd := &pending{partition: p, acks: AcksAll, tag: tag, sink: sink, base: -1, appendTime: -1}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.proposeMarker(epoch, batch, pd, &m, version); err != nil {

@@ -33,7 +33,7 @@ func (p *Partition) awaitsRecords(offset int64) bool {
 // programs, does no harm. Only a marker with the base offset −1 is stored wherever the copy ends: a forced promotion
 // leaves its gap that way, while a mirror may still be writing.
 func (p *Partition) ProduceCopy(batch []byte, tag int, sink ProduceSink) {
-	if err := p.produceCopy(batch, &pending{acks: AcksAll, tag: tag, sink: sink, base: -1, appendTime: -1}); err != nil {
+	if err := p.produceCopy(batch, &pending{partition: p, acks: AcksAll, tag: tag, sink: sink, base: -1, appendTime: -1}); err != nil {
 		p.refuse(err, tag, sink)
 	}
 }

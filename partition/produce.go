@@ -15,6 +15,7 @@ import (
 
 // pending is a produced batch on its way through the log.
 type pending struct {
+	partition  *Partition
 	header     record.Header
 	term       uint64
 	acks       int16
@@ -116,7 +117,7 @@ func (p *Partition) produce(cfg *Config, epoch int32, batch []byte, acks int16, 
 	if err := p.refusal(cfg, acks); err != nil {
 		return err
 	}
-	pd := &pending{acks: acks, tag: tag, sink: sink, base: -1, appendTime: -1}
+	pd := &pending{partition: p, acks: acks, tag: tag, sink: sink, base: -1, appendTime: -1}
 	batch, err := p.prepare(cfg, batch, pd)
 	if err != nil {
 		return err

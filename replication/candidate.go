@@ -19,7 +19,7 @@ type candidate struct {
 	name    any   // for the log
 	node    *Node // nil: there are no elections
 	logger  *slog.Logger
-	gaveUp  atomic.Uint64 // newest term in which this replica led and said that it does not
+	gaveUp  atomic.Uint64 // newest term that this replica has given up; raft may not know that yet
 	writing atomic.Int64  // when the current write began, in the time of liveness.ran; 0: there is none
 }
 
@@ -27,6 +27,7 @@ type candidate struct {
 type candidateGroup interface {
 	view() (election.View, bool)
 	running() (r *raft.Raft, t *transport, led uint64)
+	giveUp(term uint64)
 	TransferTo(ctx context.Context, node int32) error
 }
 
@@ -42,7 +43,7 @@ func (c *candidate) View() (election.View, bool) { return c.group.view() }
 // leads and has not given up.
 func (c *candidate) Stand(above uint64, cause string) bool {
 	r, t, _ := c.group.running()
-	if r == nil || t == nil || r.State() == raft.Leader && c.gaveUp.Load() < r.CurrentTerm() {
+	if r == nil || t == nil || c.termLed(r) != 0 {
 		return false
 	}
 	if v, ok := c.View(); ok && len(v.Voters) == 1 && c.gaveUp.Load() < r.CurrentTerm() {
@@ -62,12 +63,18 @@ func (c *candidate) Followed(node int32) (era uint64) {
 	return t.followed(node, led)
 }
 
-// GiveUp notes that others were told that this replica does not lead in a term.
+// GiveUp ends this replica's leadership of a term, even if raft is blocked in a write.
 func (c *candidate) GiveUp(term uint64) {
 	c.gaveUp.Store(term)
-	if _, t, _ := c.group.running(); t != nil {
-		t.gaveUp(term)
+	c.group.giveUp(term)
+}
+
+// termLed returns the term that an instance leads and has not given up, or 0.
+func (c *candidate) termLed(r *raft.Raft) uint64 {
+	if term := termLed(r); term > c.gaveUp.Load() {
+		return term
 	}
+	return 0
 }
 
 // beginWrite notes that the replica waits for its disk, until endWrite.
@@ -84,6 +91,15 @@ func (c *candidate) endWrite() {
 // Hangs reports whether a write has taken so long that the disk counts as hanging. On an
 // overloaded node a write also waits for the CPU.
 func (c *candidate) Hangs(now time.Time) bool {
+	waited := c.waited(now)
+	return waited > 0 && waited > c.node.cfg.DiskHang+c.node.liveness.ownSlack()
+}
+
+// waited returns how long the current write has taken, or 0 if there is none.
+func (c *candidate) waited(now time.Time) time.Duration {
 	since := time.Duration(c.writing.Load())
-	return since != 0 && c.node.liveness.ran(now)-since > c.node.cfg.DiskHang+c.node.liveness.ownSlack()
+	if since == 0 {
+		return 0
+	}
+	return c.node.liveness.ran(now) - since
 }

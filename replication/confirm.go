@@ -67,7 +67,7 @@ func (n *Node) judge(id GroupID, after time.Duration) standing {
 	if g := n.group(id); !ok && g != nil && g.failedAlone() {
 		return standing{verdict: leading}
 	}
-	if !ok || !v.Leads || v.GivenUp {
+	if !ok || !v.Leads {
 		return standing{verdict: notLeading}
 	}
 	s := standing{term: v.Term, lacks: election.Majority(len(v.Voters))}
@@ -110,7 +110,7 @@ func (n *Node) LeadsAlone(id GroupID) bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.term == g.term.Load() && g.candidate.gaveUp.Load() < g.mu.term &&
+	return g.mu.term != 0 && g.mu.term == g.term.Load() &&
 		len(g.mu.servers) == 1 && string(g.mu.servers[0].ID) == g.cfg.ServerID
 }
 
@@ -124,7 +124,7 @@ func (g *Group) confirmedSince(t time.Time) bool {
 	g.mu.Lock()
 	term, trans, servers := g.mu.term, g.mu.transport, g.mu.servers
 	g.mu.Unlock()
-	if trans == nil || term != g.term.Load() || g.candidate.gaveUp.Load() >= term {
+	if trans == nil || term == 0 || term != g.term.Load() {
 		return false
 	}
 	lacks := election.Majority(voters(raft.Configuration{Servers: servers}))

@@ -21,8 +21,9 @@
 //   - Living nodes: internal/detector decides; liveness.go and heartbeat.go run it.
 //   - Elections: internal/election decides; elections.go runs it, and candidate.go is a
 //     replica as it sees it. Leaders that stop leading: step_down.go, leave_leader.go,
-//     handover.go and resign.go. Who leads what: leaders.go. Whether that is still true:
-//     confirm.go. Calls that are not public: extra.go.
+//     give_up.go, handover.go and resign.go. Who leads what: leaders.go. Whether that is still true:
+//     confirm.go. Calls that are not public: extra.go, and faults.go for a node with a
+//     storage fault.
 //   - Transport: router.go for a node, transport*.go for a group, rpc.go for Raft's
 //     requests, group_heartbeats.go and commit_notices.go for what many groups send together.
 //   - A partition's group: group.go, run.go, instance.go, propose.go, store.go, fsm.go,

@@ -142,7 +142,7 @@ func (e *elections) run(ctx context.Context) {
 		e.takeIn(now)
 		if now.Sub(watch) >= hangInterval {
 			watch = now
-			if e.node.writing.Load() > 0 {
+			if e.node.writing.Load() > 0 || e.elector.Abstains {
 				e.elector.Watch(now)
 			}
 		}

@@ -11,6 +11,8 @@ type extraCalls struct{ g *Group }
 
 func init() {
 	raftextra.Of = func(group any) raftextra.Group { return extraCalls{group.(*Group)} }
+	raftextra.OfNode = func(node any) raftextra.Node { return nodeFaults{node.(*Node)} }
+	raftextra.OfMetadata = func(group any) raftextra.Metadata { return metadataFaults{group.(*MetadataGroup)} }
 }
 
 func (e extraCalls) ConfirmedSince(t time.Time) bool { return e.g.confirmedSince(t) }

@@ -347,15 +347,13 @@ func offsetBehind(l *log.Log, index uint64) int64 {
 }
 
 // complete fills in what follows from its arguments: the term and the last entry in v, the
-// known leader, the terms that this replica (self) leads (0: none) and has given up, and
-// the group's servers.
-func complete(v *election.View, leader leadership, led, gaveUp uint64, servers []raft.Server, self raft.ServerID) {
+// known leader, the term that this replica (self) leads (0: none), and the group's servers.
+func complete(v *election.View, leader leadership, led uint64, servers []raft.Server, self raft.ServerID) {
 	v.Leader = leader.node
 	if leader.term < v.Term {
 		v.Leader = -1 // that leader's term is over
 	}
 	v.Leads = led != 0 && led == v.Term
-	v.GivenUp = v.Leads && gaveUp >= v.Term
 	v.Fresh = v.Last <= 1
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter {
@@ -374,7 +372,7 @@ func (g *Group) view() (election.View, bool) {
 	}
 	v := election.View{Term: g.term.Load()}
 	v.Last, v.LastTerm = g.last()
-	complete(&v, g.mu.leader, g.mu.term, g.candidate.gaveUp.Load(), g.mu.servers, raft.ServerID(g.cfg.ServerID))
+	complete(&v, g.mu.leader, g.mu.term, g.mu.servers, raft.ServerID(g.cfg.ServerID))
 	if g.mu.preferred != nil {
 		slices.SortStableFunc(v.Voters, func(a, b int32) int { return g.preference(a) - g.preference(b) })
 	}

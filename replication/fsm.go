@@ -148,13 +148,18 @@ type awaitedRequest struct {
 	request any
 }
 
-// await remembers the request of an entry that is stored but not committed.
-func (g *Group) await(index, term uint64, request any) {
+// await remembers the request of an entry that is stored but not committed. It returns false if the
+// leadership ended during the write.
+func (g *Group) await(index, term uint64, request any) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.mu.term != term {
+		return false
+	}
 	before := len(g.mu.awaited)
 	g.mu.awaited[index] = awaitedRequest{term, request}
 	g.node.awaited.Add(int64(len(g.mu.awaited) - before))
+	return true
 }
 
 // takeAwaited returns the request of an entry that was committed. If another leader's entry

@@ -365,8 +365,8 @@ func TestGroupDropsAwaited(t *testing.T) {
 	term := rep.awaitLeading()
 	g := rep.group
 	a := &ask{id: 77, done: make(chan struct{}), stored: 1}
-	g.await(1<<40, 1, a)
-	g.await(1<<40+1, 1, leaderStart{})
+	g.await(1<<40, term, a)
+	g.await(1<<40+1, term, leaderStart{})
 	g.mu.Lock()
 	r, s := g.mu.raft, g.mu.store
 	g.mu.Unlock()
@@ -374,7 +374,7 @@ func TestGroupDropsAwaited(t *testing.T) {
 	if a.answers != 1 || !errors.Is(a.err, ErrNotLeader) {
 		t.Fatalf("answered %d times: %v", a.answers, a.err)
 	}
-	if request := g.takeAwaited(1<<40+1, 1); request != nil {
+	if request := g.takeAwaited(1<<40+1, term); request != nil {
 		t.Errorf("the leader-start is still awaited: %v", request)
 	}
 	if _, err := rep.propose(term, 5, 10); !errors.Is(err, ErrNotLeader) {
@@ -390,12 +390,12 @@ func TestGroupDropsAwaited(t *testing.T) {
 func TestGroupDropsAwaitedOfAnotherTerm(t *testing.T) {
 	rep := openReplica(t, newMem(t))
 	defer rep.close()
-	rep.awaitLeading()
+	term := rep.awaitLeading()
 	g := rep.group
 	a := &ask{id: 78, done: make(chan struct{}), stored: 1}
-	g.await(1<<40, 7, a)
-	if request := g.takeAwaited(1<<40, 8); request != nil {
-		t.Errorf("the entry of term 8 is taken for the one of term 7: %v", request)
+	g.await(1<<40, term, a)
+	if request := g.takeAwaited(1<<40, term+1); request != nil {
+		t.Errorf("the entry of the next term is taken for this one: %v", request)
 	}
 	if a.answers != 1 || !errors.Is(a.err, ErrNotLeader) {
 		t.Errorf("answered %d times: %v", a.answers, a.err)

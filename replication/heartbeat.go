@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/raftextra"
 	"github.com/fanfold/fanfold/replication/internal/codec"
 )
 
@@ -12,7 +13,8 @@ const heartbeatInterval = 100 * time.Millisecond
 
 // heartbeat is what nodes send each other, and answer with, to show that they are alive:
 //
-//	flags        uint8    1: an answer; 2: the sender hears the receiver
+//	flags        uint8    1: an answer; 2: the sender hears the receiver; the upper four bits:
+//	                      the sender's raftextra.Fault, which releases before 0.8 ignore
 //	sent         uint64   when the heartbeat was sent, by its sender's clock (nanoseconds), and
 //	                      higher than in any before; an answer repeats it
 //	suspicions   uint32   how often the sender has suspected the receiver
@@ -21,6 +23,7 @@ const heartbeatInterval = 100 * time.Millisecond
 type heartbeat struct {
 	answer     bool
 	hears      bool
+	fault      raftextra.Fault
 	sent       time.Duration
 	suspicions uint32
 }
@@ -29,6 +32,7 @@ const heartbeatBytes = 1 + 8 + 4
 
 func (h heartbeat) encode() []byte {
 	b := make([]byte, 1, heartbeatBytes)
+	b[0] = byte(h.fault) << 4
 	if h.answer {
 		b[0] |= 1
 	}
@@ -42,6 +46,6 @@ func (h heartbeat) encode() []byte {
 func decodeHeartbeat(b []byte) (heartbeat, error) {
 	r := codec.NewReader(b)
 	flags := r.Uint8()
-	h := heartbeat{answer: flags&1 != 0, hears: flags&2 != 0, sent: time.Duration(r.Uint64()), suspicions: r.Uint32()}
+	h := heartbeat{answer: flags&1 != 0, hears: flags&2 != 0, fault: raftextra.Fault(flags >> 4), sent: time.Duration(r.Uint64()), suspicions: r.Uint32()}
 	return h, r.End()
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/raftextra"
 	"github.com/fanfold/fanfold/replication/internal/detector"
 	"github.com/fanfold/fanfold/replication/internal/election"
 	"github.com/fanfold/fanfold/replication/peer"
@@ -41,9 +42,11 @@ type liveness struct {
 		detector   *detector.Detector
 		peers      map[int32]*peerHealth
 		changes    []detector.Change
-		sent       time.Duration // time in our newest heartbeats; each round has a later one
-		suspicions uint32        // first value for the next new peer: more than any peer had that was forgotten
-		eras       uint64        // newest era of any peer, so that no two peers share one, even if one was forgotten
+		sent       time.Duration   // time in our newest heartbeats; each round has a later one
+		suspicions uint32          // first value for the next new peer: more than any peer had that was forgotten
+		eras       uint64          // newest era of any peer, so that no two peers share one, even if one was forgotten
+		fault      raftextra.Fault // what this node's heartbeats report
+		withdrawn  bool            // see raftextra.Withdrawn
 	}
 }
 
@@ -62,11 +65,13 @@ type peerState struct {
 
 // peerHealth is what heartbeats told about one peer.
 type peerHealth struct {
-	process    uint64        // its incarnation, as of its last answer
-	answered   time.Duration // when the newest heartbeat was sent that it has answered; 0: none
-	suspicions uint32        // how often this node has suspected it
-	suspected  uint32        // how often it has suspected this node, as far as it has said
-	era        uint64        // see peerState
+	process    uint64          // its incarnation, as of its last answer
+	answered   time.Duration   // when the newest heartbeat was sent that it has answered; 0: none
+	suspicions uint32          // how often this node has suspected it
+	suspected  uint32          // how often it has suspected this node, as far as it has said
+	era        uint64          // see peerState
+	beat       time.Time       // when its last heartbeat arrived, even if that was no sign of life
+	fault      raftextra.Fault // what that heartbeat reported
 }
 
 func newLiveness(now func() time.Time) *liveness {
@@ -141,6 +146,9 @@ func (l *liveness) heard(node int32, process uint64, now time.Time) {
 
 // hear is heard for callers that hold mu.
 func (l *liveness) hear(node int32, process uint64, now time.Time) {
+	if l.mu.withdrawn {
+		return
+	}
 	l.mu.detector.Heard(node, process, now)
 	if len(l.mu.detector.Changes) > 0 {
 		l.publish()
@@ -223,7 +231,8 @@ func (l *liveness) beats(now time.Time, to func(node int32) bool) map[int32]hear
 	list := make(map[int32]heartbeat, len(l.mu.peers))
 	for node, p := range l.mu.peers {
 		if to(node) {
-			list[node] = heartbeat{hears: l.isAlive(node) && l.hasHeard(node), sent: l.mu.sent, suspicions: p.suspicions}
+			hears := l.isAlive(node) && l.hasHeard(node) && !l.mu.withdrawn
+			list[node] = heartbeat{hears: hears, fault: l.mu.fault, sent: l.mu.sent, suspicions: p.suspicions}
 		}
 	}
 	return list
@@ -252,7 +261,9 @@ func (l *liveness) received(node int32, process uint64, h heartbeat, now time.Ti
 		l.hear(node, process, now)
 	}
 	if !h.answer {
-		return heartbeat{answer: true, sent: h.sent, suspicions: p.suspicions}, true, false
+		p.beat = now
+		p.fault = h.fault
+		return heartbeat{answer: true, sent: h.sent, suspicions: p.suspicions}, !l.mu.withdrawn, false
 	}
 	if h.sent <= 0 || h.sent > l.mu.sent {
 		return heartbeat{}, false, false // it answers none of our heartbeats

@@ -122,6 +122,8 @@ type MetadataGroup struct {
 		snaps     *snapshotStore
 		transport *transport
 		stopped   chan struct{} // closed when raft, not nil, has been shut down
+		since     time.Time     // when an instance last started or failed
+		failure   error         // why the last instance ended or did not start; see metadataFaults
 		taken     bool          // a snapshot came, and a new instance has to be started
 		term      uint64        // led by this node; 0: it does not lead
 		led       time.Time     // since when
@@ -225,6 +227,7 @@ func (g *MetadataGroup) start() error {
 	trans.raft.Store(r)
 	g.mu.raft, g.mu.store, g.mu.snaps, g.mu.transport = r, store, snaps, trans
 	g.mu.stopped = make(chan struct{})
+	g.mu.since = time.Now()
 	g.mu.Unlock()
 	servers := configurationOf(r)
 	g.setServers(servers)
@@ -356,6 +359,10 @@ func (g *MetadataGroup) isTaken() bool {
 }
 
 func (g *MetadataGroup) offline(err error) {
+	g.mu.Lock()
+	g.mu.failure = err
+	g.mu.since = time.Now()
+	g.mu.Unlock()
 	g.cfg.Logger.Error("metadata group is offline; it will be tried again", "dir", g.cfg.Dir, "error", err)
 }
 

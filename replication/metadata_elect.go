@@ -41,7 +41,7 @@ func (g *MetadataGroup) view() (election.View, bool) {
 	}
 	v := election.View{Term: g.mu.raft.CurrentTerm()}
 	v.Last, v.LastTerm = g.mu.last.index, g.mu.last.term
-	complete(&v, g.mu.leader, g.mu.term, g.candidate.gaveUp.Load(), g.mu.servers, g.serverID())
+	complete(&v, g.mu.leader, g.mu.term, g.mu.servers, g.serverID())
 	return v, true
 }
 

@@ -23,7 +23,7 @@ func (g *MetadataGroup) leadership(r *raft.Raft, leads bool) {
 	}
 	term := uint64(0)
 	if leads {
-		term = termLed(r)
+		term = g.candidate.termLed(r)
 	}
 	if term == 0 {
 		g.leaderLost(g.cfg.NodeID)

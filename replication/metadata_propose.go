@@ -204,7 +204,7 @@ func (g *MetadataGroup) atLeader(ctx context.Context, q metadataRequest) (uint64
 	if r == nil {
 		return 0, notDoneError{errNoReplica}
 	}
-	if r.State() == raft.Leader {
+	if g.candidate.termLed(r) != 0 {
 		return g.carryOut(ctx, r, stopped, q)
 	}
 	_, id := r.LeaderWithID()

@@ -45,12 +45,15 @@ func (g *MetadataGroup) Status(ctx context.Context) (MetadataStatus, error) {
 
 func (g *MetadataGroup) askStatus(ctx context.Context) (MetadataStatus, error) {
 	g.mu.Lock()
-	r := g.mu.raft
+	r, failure := g.mu.raft, g.mu.failure
 	g.mu.Unlock()
+	if r == nil && failure != nil { // waiting would not help, and other nodes can answer
+		return MetadataStatus{}, fmt.Errorf("the metadata store of node %d is offline: %w", g.cfg.NodeID, failure)
+	}
 	if r == nil {
 		return MetadataStatus{}, notDoneError{errNoReplica}
 	}
-	if r.State() == raft.Leader {
+	if g.candidate.termLed(r) != 0 {
 		return g.ownStatus(r), nil
 	}
 	_, id := r.LeaderWithID()

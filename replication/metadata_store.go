@@ -117,6 +117,7 @@ func (s *metadataStore) StoreLogs(logs []*raft.Log) error {
 	}
 	newest := logs[len(logs)-1]
 	s.g.setLast(logPosition{newest.Index, newest.Term})
+	s.g.recovered()
 	if s.cut.Swap(false) {
 		s.g.configurationCut()
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +38,8 @@ type ask struct {
 	index   uint64
 	err     error
 	done    chan struct{}
+
+	abandoned atomic.Pointer[error]
 }
 
 // recorder is a Machine that writes everything down and checks the order of

@@ -27,6 +27,7 @@ type Router struct {
 
 	liveness atomic.Pointer[liveness] // of this node; nil: nobody says who lives
 
+	abstains atomic.Bool                   // this node has a fault, so no leadership is handed over to it
 	opening  atomic.Bool                   // this node is still opening replicas, so no partition is handed over to it
 	metadata atomic.Pointer[MetadataGroup] // of this node; nil: it is not open
 	contacts contacts

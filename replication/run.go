@@ -176,7 +176,7 @@ func (g *Group) notWanted() {
 func (g *Group) leadership(r *raft.Raft, s *store, leads bool) {
 	term := uint64(0)
 	if leads {
-		term = termLed(r)
+		term = g.candidate.termLed(r)
 	}
 	g.mu.Lock()
 	led := g.mu.term != 0

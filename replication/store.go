@@ -25,7 +25,8 @@ type store struct {
 	log   *log.Log
 	trans *transport // of the same instance; nil in a store without raft
 
-	writing atomic.Bool // the leader's StoreLogs is running
+	writing   atomic.Bool // the leader's StoreLogs is running
+	unwritten unwritten
 
 	broken chan struct{} // closed when the instance fails
 	due    atomic.Uint64 // newest stored index that raft will pass to its FSM
@@ -243,27 +244,41 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 		return s.storeSent(logs)
 	}
 	s.writing.Store(true)
-	entries, tokens := s.entries[:0], s.tokens[:0]
-	for _, l := range logs {
-		e, tok, err := s.entry(l)
-		if err != nil {
-			s.g.fail(s, err)
-			s.drop(tokens, err)
-			runtime.Goexit()
-		}
-		entries, tokens = append(entries, e), append(tokens, tok)
-	}
-	s.entries, s.tokens = entries, tokens
 	defer s.clear()
 	before, _ := s.log.Last()
 	offset := s.log.EndOffset()
-	if err := s.write(entries, s.log.AppendLeader, s.syncAndReplicate); err != nil {
+	err := s.takeProposals(logs)
+	entries, tokens := s.entries, s.tokens
+	if err == nil {
+		err = s.write(entries, s.log.AppendLeader, s.syncAndReplicate)
+	}
+	s.unwritten.written()
+	if err != nil {
 		s.g.fail(s, err)
 		s.drop(tokens, err)
 		runtime.Goexit()
 	}
 	forget(logs)
 	s.stored(entries, tokens, before, offset)
+	return nil
+}
+
+// takeProposals fills s.entries and s.tokens for a leader's write. It holds the lock throughout, so that giveUp finds
+// each proposal either in the queue or in s.unwritten.
+func (s *store) takeProposals(logs []*raft.Log) error {
+	s.unwritten.Lock()
+	defer s.unwritten.Unlock()
+	s.entries = s.entries[:0]
+	s.tokens = s.tokens[:0]
+	for _, l := range logs {
+		e, token, err := s.entry(l)
+		if err != nil {
+			return err
+		}
+		s.entries = append(s.entries, e)
+		s.tokens = append(s.tokens, token)
+	}
+	s.unwritten.proposals = s.tokens
 	return nil
 }
 
@@ -427,8 +442,8 @@ func (s *store) stored(entries []log.Entry, tokens []*proposal, before uint64, o
 		}
 		if short {
 			g.apply(info, request)
-		} else if request != nil {
-			g.await(e.Index, e.Term, request)
+		} else if request != nil && !g.await(e.Index, e.Term, request) {
+			g.cfg.Machine.Dropped(request, ErrNotLeader)
 		}
 	}
 	g.show()

@@ -100,7 +100,6 @@ type transport struct {
 		closed  bool
 		led     uint64                 // the term in which this replica leads; 0: it does not
 		term    uint64                 // requests of lower terms end
-		gaveUp  uint64                 // the term in which this replica stopped leading and told others so
 		member  map[raft.ServerID]bool // nil: not known
 		waiting map[*waiter]struct{}
 		syncing logPosition // the last entry that this leader is syncing, or zero

@@ -53,14 +53,6 @@ func (t *transport) followed(node int32, term uint64) (era uint64) {
 	return era
 }
 
-// gaveUp notes that this replica stopped leading in a term. From now on its heartbeats are
-// sent at once.
-func (t *transport) gaveUp(term uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.mu.gaveUp = term
-}
-
 // contacts returns when the followers of a term were last asked something that they
 // answered with success.
 func (t *transport) contacts(term uint64) map[raft.ServerID]time.Time {
@@ -76,12 +68,12 @@ func (t *transport) contacts(term uint64) map[raft.ServerID]time.Time {
 }
 
 // lastContact returns when a follower was last asked. waits says that its next heartbeat
-// may wait for others: it has followed in this term, and this replica still leads.
+// may wait for others, because it has followed in this term.
 func (t *transport) lastContact(id raft.ServerID, term uint64) (asked asking, waits bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last := t.mu.contact[id]
-	return last.asked, last.term == term && !last.asked.at.IsZero() && t.mu.gaveUp < term
+	return last.asked, last.term == term && !last.asked.at.IsZero()
 }
 
 // beatWithOthers sends one of raft's own heartbeats together with others, if it may wait. It
@@ -179,14 +171,33 @@ func (t *transport) carry(rpc raft.RPC) (any, error) {
 	rpc.RespChan = answers
 	select {
 	case t.consumer <- rpc:
-	case <-t.ctx.Done():
-		return nil, errTransportClosed
+	default:
+		if err := t.awaitConsumer(rpc); err != nil {
+			return nil, err
+		}
 	}
 	select {
 	case a := <-answers:
 		return a.Response, a.Error
 	case <-t.ctx.Done():
 		return nil, errTransportClosed
+	}
+}
+
+var errRaftBusy = errors.New("the replica takes no requests; its disk may be hanging")
+
+// awaitConsumer gives a request to raft's main goroutine while that is busy. It waits only as long as the sender
+// does, because otherwise the repeated requests to a replica on a hanging disk would pile up.
+func (t *transport) awaitConsumer(rpc raft.RPC) error {
+	timeout := time.NewTimer(answerTimeout)
+	defer timeout.Stop()
+	select {
+	case t.consumer <- rpc:
+		return nil
+	case <-timeout.C:
+		return errRaftBusy
+	case <-t.ctx.Done():
+		return errTransportClosed
 	}
 }
 
@@ -283,7 +294,10 @@ func (t *transport) receivePreVote(m *peer.Message, h rpcHead, r *codec.Reader) 
 	})
 }
 
-var errOpening = errors.New("this node is starting, and does not serve clients yet")
+var (
+	errOpening  = errors.New("this node is starting, and does not serve clients yet")
+	errAbstains = errors.New("this node has a storage fault, and takes no leaderships")
+)
 
 func (t *transport) receiveTimeoutNow(m *peer.Message, h rpcHead, r *codec.Reader) error {
 	if err := r.End(); err != nil {
@@ -293,6 +307,10 @@ func (t *transport) receiveTimeoutNow(m *peer.Message, h rpcHead, r *codec.Reade
 	if t.segments != nil && t.router.opening.Load() {
 		m.Release()
 		return errOpening
+	}
+	if t.router.abstains.Load() {
+		m.Release()
+		return errAbstains
 	}
 	if err := t.keepPromises(); err != nil {
 		m.Release()

@@ -80,15 +80,9 @@ func (a *app) writeStatus(s *admin.Status) error {
 	if len(s.Risks) > 0 {
 		risks = a.outStyle.alert(strconv.Itoa(len(s.Risks)))
 	}
-	up := 0
-	for _, n := range s.Nodes {
-		if n.Up {
-			up++
-		}
-	}
 	fmt.Fprintln(&out, a.outStyle.heading("cluster "+cmp.Or(s.ClusterID, "without an id")))
 	fmt.Fprintf(&out, "  state       %s\n  risks       %s\n  nodes       %s\n  metadata    %s\n  partitions  %s\n  leaders     %s\n  moving      %s\n",
-		state, risks, nodesUp(up, len(s.Nodes)), metadataLine(s), partitionLine(s), leaderLine(s), s.Moving.Text())
+		state, risks, nodesLine(s.Nodes), metadataLine(s), partitionLine(s), leaderLine(s), s.Moving.Text())
 	if n := len(s.With(finding.Warning)); n > 0 {
 		fmt.Fprintf(&out, "  warnings    %s\n", a.outStyle.alert(strconv.Itoa(n)))
 	}
@@ -130,11 +124,24 @@ func findingsOf(risks []admin.Risk) (findings []admin.Finding) {
 	return findings
 }
 
-func nodesUp(up, all int) string {
-	if up == all {
-		return strconv.Itoa(all) + " up"
+func nodesLine(nodes []*admin.Node) string {
+	var running, outOfService int
+	for _, n := range nodes {
+		if n.Up || n.Outage != "" {
+			running++
+		}
+		if n.Outage != "" {
+			outOfService++
+		}
 	}
-	return fmt.Sprintf("%d of %d up", up, all)
+	text := fmt.Sprintf("%d of %d up", running, len(nodes))
+	if running == len(nodes) {
+		text = strconv.Itoa(running) + " up"
+	}
+	if outOfService > 0 {
+		text += fmt.Sprintf(", %d out of service", outOfService)
+	}
+	return text
 }
 
 // versionLine says which releases the nodes run, and how far an upgrade has come.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,6 +30,9 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 	brokers := c.DiscoveredBrokers()
 	if len(brokers) == 0 {
 		brokers = c.SeedBrokers()
+	}
+	if w := c.witness.Load(); w != nil {
+		brokers = slices.Insert(brokers, 0, c.Broker(int(w.node)))
 	}
 	var last error
 	for _, b := range brokers {

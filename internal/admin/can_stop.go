@@ -36,7 +36,12 @@ func CheckStop(ctx context.Context, c *Client, id int32) (*StopCheck, error) {
 	o := v.safety().Without(id)
 	check := &StopCheck{Node: id, Reasons: v.reasonsToWait(id, o), Risks: v.lastingHarm(o)}
 	if n.Up {
-		check.Risks = append(check.Risks, stoppedAlready(o)...)
+		check.Risks = append(check.Risks, v.stoppedAlready(o)...)
+	} else if v.stale {
+		check.Risks = append(check.Risks, Finding{
+			What: fmt.Sprintf("no node that responds can reach a majority, so it is not known whether node %d is working with the others", id),
+			Fix:  "run this command where the other nodes can be reached",
+		})
 	}
 	check.CanStop = len(check.Reasons) == 0
 	check.Safe = check.CanStop && len(check.Risks) == 0
@@ -80,7 +85,7 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 		switch {
 		case other.ID == id:
 		case !other.Up:
-			causes = append(causes, fmt.Sprintf("node %d is down", other.ID))
+			causes = append(causes, fmt.Sprintf("node %d is %s", other.ID, other.State()))
 		case other.slow:
 			causes = append(causes, fmt.Sprintf("node %d responds slowly", other.ID))
 		case len(other.noRoom) > 0:
@@ -106,8 +111,8 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 }
 
 // stoppedAlready lists the groups of a running node that have no working majority even with it.
-func stoppedAlready(o risk.Outcome) (found []Finding) {
-	const fix = "start the nodes that are down; if they never come back: fanfold cluster recover"
+func (v *Cluster) stoppedAlready(o risk.Outcome) (found []Finding) {
+	fix := v.reviveAdvice("start the nodes that are down; if they never come back: fanfold cluster recover")
 	if list := partitionsOf(o.Stopped); len(list) > 0 {
 		found = append(found, Finding{Fix: fix, What: fmt.Sprintf("%s offline already: %s", areText(len(list)), namePartitions(list))})
 	}

@@ -8,7 +8,6 @@ import (
 	"math"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -56,6 +55,7 @@ type Client struct {
 	options Options
 	more    []kgo.Opt
 	called  atomic.Pointer[kgo.Broker] // it has answered the last call about queues
+	witness atomic.Pointer[witness]    // askAny asks it first; nil while no node had a stale view
 	turns   atomic.Uint32              // see anyBroker
 	dialing struct {
 		sync.Mutex
@@ -83,18 +83,20 @@ func (c *Client) Now() time.Time {
 	return time.Now()
 }
 
-// firstAnswer remembers which address has answered a ping.
-type firstAnswer struct{ address atomic.Pointer[string] }
+// firstAnswer remembers which seed has answered a ping.
+type firstAnswer struct {
+	seed atomic.Pointer[kgo.BrokerMetadata]
+}
 
 // OnBrokerRead is called by franz-go.
 func (f *firstAnswer) OnBrokerRead(from kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
 	if err == nil && key == kmsg.Metadata.Int16() {
-		f.address.Store(new(net.JoinHostPort(from.Host, strconv.Itoa(int(from.Port)))))
+		f.seed.Store(&from)
 	}
 }
 
-// ping waits for a broker's first answer, and returns its address. first is a hook of cl.
-func (c *Client) ping(ctx context.Context, cl *kgo.Client, first *firstAnswer) (address string, _ error) {
+// ping waits for a broker's first answer.
+func (c *Client) ping(ctx context.Context, cl *kgo.Client) error {
 	pinging, cancel := context.WithTimeout(ctx, firstAnswerTime(c.options.Timeout))
 	defer cancel()
 	stop := context.AfterFunc(pinging, c.giveUp)
@@ -120,18 +122,18 @@ func (c *Client) ping(ctx context.Context, cl *kgo.Client, first *firstAnswer) (
 		c.dialing.ready, c.dialing.early = true, nil
 		c.dialing.skipped = nil
 		c.dialing.Unlock()
-		return *first.address.Load(), nil
+		return nil
 	}
 	if err == nil {
 		err = pinging.Err()
 	}
 	if ctx.Err() != nil {
-		return "", ErrInterrupted
+		return ErrInterrupted
 	}
 	if wrongPort != nil {
-		return "", wrongPort
+		return wrongPort
 	}
-	return "", c.unreachable(pinging, err)
+	return c.unreachable(pinging, err)
 }
 
 // giveUp closes connections that were opened before the first answer. Otherwise their
@@ -257,6 +259,18 @@ func (c *Client) unreachable(pinging context.Context, err error) error {
 	return fmt.Errorf("%s does not respond like a Kafka broker (%w); %s; %s", addresses, err, guess, useKafkaPort)
 }
 
+// clientOptions returns the options of all connections, without the seeds and the dialer.
+func (o *Options) clientOptions() []kgo.Opt {
+	opts := []kgo.Opt{
+		kgo.ClientID("fanfold"),
+		kgo.SoftwareNameAndVersion("fanfold", o.Version),
+		kgo.RetryTimeout(answerTime(o.Timeout)),
+		kgo.RequestTimeoutOverhead(max(min(o.Timeout, 10*time.Second), 100*time.Millisecond)),
+		kgo.MetadataMinAge(250 * time.Millisecond),
+	}
+	return append(opts, o.Security.options()...)
+}
+
 // Connect returns a client when a broker has answered. Otherwise the error names the
 // addresses and says what to do. opts are further options of the client library. They come
 // after those that Connect sets itself, but only o says how to dial.
@@ -273,16 +287,7 @@ func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
 	if o.nodes == nil {
 		c.options.nodes = deadnode.NewWatch(c.dial)
 	}
-	base := []kgo.Opt{
-		kgo.SeedBrokers(o.Brokers...),
-		kgo.ClientID("fanfold"),
-		kgo.SoftwareNameAndVersion("fanfold", o.Version),
-		kgo.Dialer(c.dial),
-		kgo.RetryTimeout(answerTime(o.Timeout)),
-		kgo.RequestTimeoutOverhead(max(min(o.Timeout, 10*time.Second), 100*time.Millisecond)),
-		kgo.MetadataMinAge(250 * time.Millisecond),
-	}
-	base = append(base, o.Security.options()...)
+	base := append(o.clientOptions(), kgo.SeedBrokers(o.Brokers...), kgo.Dialer(c.dial))
 	newClient := c.options.nodes.NewClient
 	var address string
 	if o.Calls != nil {
@@ -296,8 +301,13 @@ func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
 			return nil, &OptionsError{err}
 		}
 		defer pinger.Close() // not earlier: a watch forgets its silent nodes with its last client
-		if address, err = c.ping(ctx, pinger, &first); err != nil {
+		if err := c.ping(ctx, pinger); err != nil {
 			return nil, err
+		}
+		seed := first.seed.Load()
+		address = addressText(seed.Host, seed.Port)
+		if w := c.witnessInstead(ctx, pinger.Broker(int(seed.NodeID))); w != nil {
+			address = w.address
 		}
 	}
 	// The broker that answered knows the others. The other addresses that were given may be

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"net"
@@ -19,6 +20,7 @@ import (
 	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/formats/backupwire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/formats/tierwire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -40,6 +42,7 @@ type Cluster struct {
 	moves     map[TopicPartition]reassignment
 	serves    map[int16]bool // request keys
 
+	stale       bool                           // no node was found that hears a majority and has current metadata
 	tellsHidden bool                           // the brokers say whether they hide topics
 	minInSync   map[string]int                 // by topic, if the brokers tell it
 	quorums     map[TopicPartition]*quorumView // what leaders say of their partitions
@@ -52,7 +55,8 @@ type Node struct {
 	ID       int32                   `json:"id"`
 	Address  string                  `json:"address"`
 	Rack     string                  `json:"rack"`
-	Up       bool                    `json:"up"`
+	Up       bool                    `json:"up"`                       // it takes part in the cluster; but see MarshalJSON
+	Outage   string                  `json:"out_of_service,omitempty"` // why it takes no part although it is running
 	Draining *bool                   `json:"draining"`
 	Role     string                  `json:"metadata_role"` // leader, voter, observer or "" (unknown)
 	Behind   *int64                  `json:"metadata_entries_behind"`
@@ -76,6 +80,13 @@ type Node struct {
 	diskFailed      bool              // Problem is a disk's error
 	reported        []finding.Finding // by its services
 	reportsFindings bool              // false for Apache Kafka, and for Fanfold before 0.6
+}
+
+// MarshalJSON shows a node that is out of service as up, because it is running.
+func (n Node) MarshalJSON() ([]byte, error) {
+	type fields Node // without this method
+	n.Up = n.Up || n.Outage != ""
+	return json.Marshal(fields(n))
 }
 
 // diskUse has the bytes of each partition on a node's disk.
@@ -148,9 +159,7 @@ func addressText(host string, port int32) string {
 
 // gatherFenced adds the nodes that are registered and down (KIP-1073).
 func (v *Cluster) gatherFenced(ctx context.Context, c *Client) error {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeFencedBrokers = true
-	kresp, err := c.askAny(ctx, req)
+	kresp, err := c.askAny(ctx, describeAllRequest())
 	if err != nil {
 		return c.Explain(ctx, "describe the cluster", err)
 	}
@@ -158,10 +167,18 @@ func (v *Cluster) gatherFenced(ctx context.Context, c *Client) error {
 	if err := answerError("describe the cluster", resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
+	if !isWitness(resp) {
+		if w := c.findWitness(ctx, resp); w != nil {
+			c.witness.Store(w)
+			resp = w.view
+		}
+	}
+	v.stale = !isWitness(resp)
 	v.hold = backupwire.HoldOf(&resp.UnknownTags)
 	for _, b := range resp.Brokers {
 		n := v.addNode(b.NodeID)
 		n.Up, n.Address = !b.IsFenced, addressText(b.Host, b.Port)
+		n.Outage = queuewire.SilenceOf(&b.UnknownTags)
 		if b.Rack != nil {
 			n.Rack = *b.Rack
 		}
@@ -414,6 +431,7 @@ func DescribeNodes(ctx context.Context, c *Client) ([]*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	v.gatherOutages(ctx, c)
 	v.gatherDisks(ctx, c)
 	v.gatherQuorum(ctx, c)
 	return v.nodes, nil
@@ -426,6 +444,8 @@ func (n *Node) draining() bool { return n.Draining != nil && *n.Draining }
 
 func (n *Node) State() string {
 	switch {
+	case n.Outage != "":
+		return "out of service"
 	case !n.Up:
 		return "down"
 	case n.draining():
@@ -447,6 +467,9 @@ func (n *Node) MetadataText() string {
 
 func (n *Node) Note() string {
 	var notes []string
+	if n.Outage != "" {
+		notes = append(notes, n.Outage)
+	}
 	if n.Problem != "" {
 		notes = append(notes, n.Problem)
 	}

@@ -60,7 +60,7 @@ func RunningBrokers(ctx context.Context, c *Client, named []int32) ([]int32, err
 		case v.node(id) == nil:
 			return nil, fmt.Errorf("there is no node %d; all nodes: fanfold cluster nodes", id)
 		case !v.up(id):
-			return nil, fmt.Errorf("node %d is down, so its configs are not known", id)
+			return nil, fmt.Errorf("node %d is %s, so its configs are not known", id, v.node(id).State())
 		}
 	}
 	return ids, nil

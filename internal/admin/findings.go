@@ -24,7 +24,7 @@ func ListFindings(ctx context.Context, c *Client) ([]finding.Finding, error) {
 	found := v.findings()
 	for _, n := range v.nodes {
 		if !n.Up {
-			what := fmt.Sprintf("node %d is down, so findings may be missing", n.ID)
+			what := fmt.Sprintf("node %d is %s, so findings may be missing", n.ID, n.State())
 			found = append(found, finding.Finding{Severity: finding.Problem, Source: finding.Cluster, Node: &n.ID, What: what})
 		}
 	}
@@ -36,6 +36,7 @@ func (v *Cluster) gatherFindings(ctx context.Context, c *Client) {
 	if !v.serves[kmsg.DescribeCluster.Int16()] {
 		return
 	}
+	v.gatherOutages(ctx, c)
 	v.eachOf(func(n *Node) bool { return n.Up && !n.silent }, func(n *Node) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		findingwire.Ask(&req.UnknownTags)
@@ -53,11 +54,12 @@ func (v *Cluster) gatherFindings(ctx context.Context, c *Client) {
 func (n *Node) findings() []finding.Finding {
 	var noticed []finding.Finding
 	// The node's own finding about a failed disk has the cause, while DescribeLogDirs has only an error code.
-	explained := n.diskFailed && slices.ContainsFunc(n.reported, func(f finding.Finding) bool {
-		return f.Source == finding.Disk && f.Severity == finding.Problem
-	})
+	explained := n.diskFailed && n.reports(finding.Disk)
 	if n.Problem != "" && !explained {
 		noticed = append(noticed, finding.Finding{Severity: finding.Problem, Source: finding.Cluster, What: n.Problem, Fix: "check that its process is running, and read its log"})
+	}
+	if n.Outage != "" && !n.reports(finding.Service) {
+		noticed = append(noticed, finding.OfOutage(n.Outage, n.Outage == unheardText))
 	}
 	if !n.reportsFindings {
 		noticed = append(noticed, finding.OfDisk("its disk", count(n.Disk), count(n.Free), nil)...)
@@ -67,6 +69,11 @@ func (n *Node) findings() []finding.Finding {
 		noticed[i].Node = &n.ID
 	}
 	return append(noticed, n.reported...)
+}
+
+// reports tells whether the node has reported a problem from a source.
+func (n *Node) reports(source string) bool {
+	return slices.ContainsFunc(n.reported, func(f finding.Finding) bool { return f.Source == source && f.Severity == finding.Problem })
 }
 
 // health returns how far the cluster can rely on the node's replicas.

@@ -64,7 +64,7 @@ func (v *Cluster) whyMissing(p TopicPartition, d kadm.PartitionDetail, nodes []i
 		case n == nil:
 			m.Why = "the cluster has no such node"
 		case !n.Up:
-			m.Why = "the node is down"
+			m.Why = "the node is " + n.State()
 		case slices.Contains(d.OfflineReplicas, node):
 			m.Why = "the replica is offline there: see the node's log"
 		default:
@@ -201,17 +201,23 @@ func (v *Cluster) gatherMinInSync(ctx context.Context, c *Client) {
 // reason says why a partition is not well. Partitions with the same cause get the same
 // text.
 func (u *UnhealthyPartition) reason(v *Cluster) string {
-	var down, behind []int32
+	var down, out, behind []int32
 	for _, node := range slices.Sorted(missingNodes(u.Missing)) {
-		if v.up(node) {
+		switch n := v.node(node); {
+		case v.up(node):
 			behind = append(behind, node)
-		} else {
+		case n != nil && n.Outage != "":
+			out = append(out, node)
+		default:
 			down = append(down, node)
 		}
 	}
 	var parts []string
 	if len(down) > 0 {
 		parts = append(parts, AreNodes(down)+" down")
+	}
+	if len(out) > 0 {
+		parts = append(parts, AreNodes(out)+" out of service")
 	}
 	if len(behind) > 0 {
 		what := " not caught up"

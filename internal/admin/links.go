@@ -34,9 +34,7 @@ func (v *Cluster) gatherLinks(ctx context.Context, c *Client) {
 		return
 	}
 	v.eachOf(func(n *Node) bool { return n.Up && n.Problem == "" }, func(n *Node) {
-		req := kmsg.NewPtrDescribeClusterRequest()
-		req.IncludeFencedBrokers = true
-		resp, err := c.ask(ctx, n.ID, req)
+		resp, err := c.ask(ctx, n.ID, describeAllRequest())
 		if err != nil {
 			n.Problem = noAnswer(err)
 			return

@@ -49,7 +49,7 @@ func (v *Cluster) canHold(id int32) error {
 	case n == nil:
 		return fmt.Errorf("the cluster has no node %d: its nodes are %s", id, JoinIDs(v.nodeIDs()))
 	case !n.Up:
-		return fmt.Errorf("node %d is down, and cannot be given replicas; start it first", id)
+		return fmt.Errorf("node %d is %s, and cannot be given replicas; %s", id, n.State(), v.reviveAdvice("start it first"))
 	case n.draining():
 		return fmt.Errorf("node %d is draining, and gets no new replicas; cancel its decommissioning with: fanfold cluster add %d --execute", id, id)
 	}

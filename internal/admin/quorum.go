@@ -66,15 +66,7 @@ func (v *Cluster) gatherQuorum(ctx context.Context, c *Client) {
 	if !v.serves[kmsg.DescribeQuorum.Int16()] {
 		return
 	}
-	meta := TopicPartition{risk.MetadataTopic, 0}
-	resp, err := v.askQuorum(ctx, c, quorumRequest([]TopicPartition{meta}))
-	if err != nil {
-		v.quorumErr = err
-		return
-	}
-	answers, err := quorumAnswers(resp)
-	answer := answers[meta]
-	if v.quorum, v.quorumErr = answer.view, cmp.Or(err, answer.err); v.quorum == nil {
+	if v.quorum, v.quorumErr = v.askQuorum(ctx, c); v.quorum == nil {
 		return
 	}
 	for _, n := range v.nodes {
@@ -99,24 +91,34 @@ func (v *Cluster) gatherQuorum(ctx context.Context, c *Client) {
 // may be missing.
 const quorumTimeout = 3 * time.Second
 
-// askQuorum asks the nodes that are up until one answers. If one is silent, it is waiting
-// for the leader, and so would all others.
-func (v *Cluster) askQuorum(ctx context.Context, c *Client, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
-	err := errors.New("no node is available to handle the request")
-	for _, n := range v.nodes {
-		if !n.Up {
+// askQuorum asks the nodes that are up for the metadata's group, until one knows it. A node whose own store is offline
+// says so at once. If one is silent, it is waiting for the leader, and so would all others.
+func (v *Cluster) askQuorum(ctx context.Context, c *Client) (*quorumView, error) {
+	meta := TopicPartition{risk.MetadataTopic, 0}
+	var nodes []int32
+	if w := c.witness.Load(); w != nil {
+		nodes = append(nodes, w.node)
+	}
+	failure := errors.New("no node is available to handle the request")
+	for _, id := range append(nodes, v.nodeIDs()...) {
+		if !v.up(id) {
 			continue
 		}
-		var kresp kmsg.Response
-		if kresp, err = askBroker(ctx, c.Broker(int(n.ID)), quorumTimeout, req); err == nil {
-			return kresp.(*kmsg.DescribeQuorumResponse), nil
-		}
+		resp, err := askBroker(ctx, c.Broker(int(id)), quorumTimeout, quorumRequest([]TopicPartition{meta}))
 		if errors.Is(err, context.DeadlineExceeded) {
-			return nil, fmt.Errorf("node %d could not reach the metadata leader within %s", n.ID, quorumTimeout)
+			return nil, fmt.Errorf("node %d could not reach the metadata leader within %s", id, quorumTimeout)
 		}
-		err = fmt.Errorf("node %d: %s", n.ID, RootCause(err))
+		if err != nil {
+			failure = fmt.Errorf("node %d: %s", id, RootCause(err))
+			continue
+		}
+		answers, err := quorumAnswers(resp.(*kmsg.DescribeQuorumResponse))
+		failure = cmp.Or(err, answers[meta].err)
+		if !errors.Is(failure, kerr.LeaderNotAvailable) {
+			return answers[meta].view, failure
+		}
 	}
-	return nil, err
+	return nil, failure
 }
 
 func quorumRequest(partitions []TopicPartition) *kmsg.DescribeQuorumRequest {

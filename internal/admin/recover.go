@@ -140,6 +140,12 @@ func lookForLosses(ctx context.Context, c *Client, specs []TopicSpec) (l *Losses
 	if m, stuck := v.judgeMetadata(); stuck && !errors.Is(v.quorumErr, kerr.ClusterAuthorizationFailed) {
 		l.Metadata = m.Problem
 	}
+	if l.Metadata != "" || len(l.Partitions) > 0 {
+		v.gatherOutages(ctx, c)
+		if ids := v.outOfService(); len(ids) > 0 {
+			return nil, false, fmt.Errorf("%s running, but out of service, and a recovery would discard the records there; see the cause with: fanfold cluster status. To recover without a node, stop it first", AreNodes(ids))
+		}
+	}
 	return l, unsure, nil
 }
 

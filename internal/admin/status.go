@@ -54,10 +54,10 @@ func (s *Status) note(fix, format string, args ...any) {
 
 func (s *Status) judgeNodes(v *Cluster) {
 	for _, n := range v.nodes {
-		if !n.Up {
+		if !n.Up && n.Outage == "" { // an outage is among the node's findings
 			fix := fmt.Sprintf("if its disk is lost: fanfold cluster replace %d --execute; if it never comes back: fanfold cluster decommission %[1]d --execute", n.ID)
 			if _, stuck := v.judgeMetadata(); stuck || len(s.Offline) > 0 {
-				fix = "if it never comes back: fanfold cluster recover"
+				fix = v.reviveAdvice("if it never comes back: fanfold cluster recover")
 			}
 			s.problem("start it again; "+fix,
 				"node %d (%s) is down; it holds %s", n.ID, cmp.Or(n.Address, "of unknown address"), units.Plural(int64(n.Replicas), "replica"))
@@ -78,7 +78,7 @@ func (s *Status) judgeMetadata(v *Cluster) {
 		if v.quorumErr != nil {
 			what = "the state of the metadata is not known: " + what
 		}
-		s.problem("start the nodes that are down: changes of topics, configs and leaders wait until a majority of the voters is up; if they never come back: fanfold cluster recover",
+		s.problem(v.reviveAdvice("start the nodes that are down: changes of topics, configs and leaders wait until a majority of the voters is up; if they never come back: fanfold cluster recover"),
 			"%s", what)
 	case m != nil && len(m.Silent) > 0 && !slices.ContainsFunc(m.Silent, func(id int32) bool { return v.node(id) != nil && !v.up(id) }):
 		s.problem("look at the logs of these nodes", "%s", m.Problem)
@@ -87,7 +87,7 @@ func (s *Status) judgeMetadata(v *Cluster) {
 
 func (s *Status) judgePartitions(v *Cluster) {
 	for _, group := range byReason(v, s.Offline) {
-		fix := "start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover"
+		fix := v.reviveAdvice("start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover")
 		if !slices.ContainsFunc(group[0].Replicas, func(id int32) bool { return !v.up(id) }) {
 			fix = `if this persists, most replicas may be damaged: look for "replica is offline" in the nodes' logs, and see docs/operation/disks.md and fanfold cluster recover`
 		}
@@ -109,7 +109,7 @@ func (s *Status) judgePartitions(v *Cluster) {
 		}
 		fix := s.catchUpAdvice(v, &group[0])
 		if slices.ContainsFunc(group[0].Missing, func(m MissingReplica) bool { return !v.up(m.Node) }) {
-			fix = "start or replace the node that is down"
+			fix = v.reviveAdvice("start or replace the node that is down")
 		}
 		s.problem(fix, "%s", text)
 	}
@@ -239,8 +239,10 @@ func (v *Cluster) judgeMetadata() (m *MetadataStatus, stuck bool) {
 	}
 	for _, voter := range q.voters {
 		m.Voters = append(m.Voters, voter.node)
-		down := v.node(voter.node) != nil && !v.up(voter.node)
-		if down || voter.node != q.leader && voter.fetchedMs >= 0 && newest-voter.fetchedMs > silentAfter {
+		// A new leader has no time of last contact for a voter whose store failed before its election.
+		n := v.node(voter.node)
+		missing := n != nil && (!n.Up || n.reports(finding.Metadata))
+		if missing || voter.node != q.leader && voter.fetchedMs >= 0 && newest-voter.fetchedMs > silentAfter {
 			m.Silent = append(m.Silent, voter.node)
 		}
 	}

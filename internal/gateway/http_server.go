@@ -122,6 +122,13 @@ func (s *HTTPServer) noteState(conn net.Conn, state http.ConnState) {
 	}
 }
 
+// Disconnect closes all connections. That ends the long polls, and makes a TCP load balancer choose a node again.
+func (s *HTTPServer) Disconnect(error) {
+	for _, c := range s.open.Range {
+		closeNow(c.(*httpConn).conn)
+	}
+}
+
 // Connections returns how many connections are open.
 func (s *HTTPServer) Connections() int { return int(s.connections.Load()) }
 

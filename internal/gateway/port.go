@@ -27,7 +27,9 @@ type Port struct {
 	TLS       func() *tls.Config
 	Anonymous Anonymous
 	// Room returns how many connections the limit of open files leaves to this port.
-	Room       func() int
+	Room func() int
+	// Outage returns why the node is out of service, or nil. The gateway then turns its clients away.
+	Outage     func() error
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // never nil
 }
@@ -38,6 +40,8 @@ type Server interface {
 	Connections() int
 	// ConnectionMemory returns about how many bytes they take. The garbage collector's limit grows by that.
 	ConnectionMemory() int64
+	// Disconnect ends all connections without waiting, because the node has gone out of service.
+	Disconnect(why error)
 	// Close ends the connections in order until ctx ends, and then cuts them.
 	Close(ctx context.Context) error
 }

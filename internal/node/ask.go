@@ -8,7 +8,7 @@ import (
 
 // Ask sends a request to another node's server.
 func (n *Node) Ask(node int32, request []byte, done func([]byte, error)) {
-	if n.mesh == nil {
+	if n.mesh == nil || n.health.Load().withdrawn() {
 		done(nil, peer.ErrNotConnected)
 		return
 	}
@@ -28,9 +28,9 @@ func (n *Node) answerAsk(m *peer.Message) {
 		return
 	}
 	answer := n.peerAnswers.Load()
-	if answer == nil {
+	if answer == nil || n.health.Load().withdrawn() {
 		m.Release()
-		m.Refuse(errors.New("the node does not serve yet"))
+		m.Refuse(errors.New("the node is not in service"))
 		return
 	}
 	request := append([]byte(nil), m.Payload...)

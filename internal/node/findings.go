@@ -6,11 +6,13 @@ import (
 	"io/fs"
 	"slices"
 	"strconv"
+	"time"
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/raftextra"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -20,7 +22,51 @@ func (n *Node) Findings() *finding.Registry { return n.findings }
 // addFindingSources registers the node's own services, once they are open.
 func (n *Node) addFindingSources() {
 	n.findings.Add(finding.Source{Name: finding.Disk, Check: n.diskFindings})
+	n.findings.Add(finding.Source{Name: finding.Service, Check: n.serviceFindings})
+	n.findings.Add(finding.Source{Name: finding.Metadata, Check: n.metadataFindings})
 	n.findings.Add(finding.Source{Name: finding.Tiered, Check: func() []finding.Finding { return n.TierStatus().Findings() }})
+}
+
+// serviceFindings reports an outage, and disks that hang or fail without one. Unlike diskFindings, it does not touch
+// the disk, so it still responds while that hangs.
+func (n *Node) serviceFindings() []finding.Finding {
+	f := finding.Finding{Severity: finding.Problem, Fix: "check the node's disks and its log; see docs/operation/disks.md"}
+	var s healthState
+	if h := n.health.Load(); h != nil {
+		s = *h.state.Load()
+	}
+	hanging, longest := raftextra.OfNode(n.raft).HangingWrites()
+	switch {
+	case s.outage != nil:
+		f = finding.OfOutage(s.outage.Error(), s.outage == errCutOff)
+	case s.fault == raftextra.DiskHangs && hanging > 0, s.fault == raftextra.DiskFails:
+		f.What = faultText[s.fault].Error()
+	case hanging > 0:
+		f.What = fmt.Sprintf("a disk does not respond: writes of %s have been waiting for up to %v", units.Plural(int64(hanging), "replica"), longest.Round(time.Second))
+	default:
+		return nil
+	}
+	if s.detail != nil {
+		f.What += " (" + s.detail.Error() + ")"
+	}
+	return []finding.Finding{f}
+}
+
+// metadataFindings reports a metadata store that is offline. The node then learns of no changes, and has no vote.
+func (n *Node) metadataFindings() []finding.Finding {
+	err := raftextra.OfMetadata(n.metadata).Failure()
+	if err == nil || n.health.Load().withdrawn() { // serviceFindings then has the error
+		return nil
+	}
+	f := finding.Finding{
+		Severity: finding.Problem,
+		What:     fmt.Sprintf("its metadata store is offline, so it does not follow changes of topics, queues and users (%v)", err),
+		Fix:      "check the node's disk and its log; see docs/operation/disks.md",
+	}
+	if isFull(err) {
+		f.Fix = "free some space on its disk; see docs/operation/disks.md"
+	}
+	return []finding.Finding{f}
 }
 
 func (n *Node) diskFindings() (found []finding.Finding) {

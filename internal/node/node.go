@@ -106,6 +106,7 @@ type Node struct {
 	cleaner    *cleaner
 	tiering    *tier.Service
 	findings   *finding.Registry
+	health     atomic.Pointer[Health] // nil until the node is open, and without a mesh
 
 	mesh        *peer.Mesh          // nil: this node is a cluster of its own
 	router      *replication.Router // nil like mesh
@@ -261,6 +262,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	} {
 		n.done.Go(func() { run(n.running) })
 	}
+	n.startHealth()
 	n.awaitFounders(ctx)
 	return nil
 }
@@ -524,18 +526,23 @@ const (
 )
 
 // Ready returns why clients should not come to this node and no other node should be taken
-// down, or nil. There are three reasons:
+// down, or nil. There are two reasons:
 //
-//   - A replica is offline while others serve its partition.
-//   - After the start, until the node was ready once: a replica does not serve yet, or is
-//     still catching up.
-//   - Later: no replica serves, for example because the node is cut off from the others.
+//   - The node is out of service (Health).
+//   - After the start, until the node was ready once: a replica is offline, does not serve yet,
+//     or is still catching up.
 func (n *Node) Ready() error {
-	starting, waited := !n.wasReady.Load(), time.Since(n.opened)
-	if err := n.missed(starting && waited < catchUpPatience); err != nil {
+	if err := n.health.Load().Outage(); err != nil {
+		return fmt.Errorf("this node is out of service: %w", err)
+	}
+	if n.wasReady.Load() {
+		return nil
+	}
+	waited := time.Since(n.opened)
+	if err := n.missed(waited < catchUpPatience); err != nil {
 		return err
 	}
-	if err := n.Settled(); err != nil && (starting && waited < leaderPatience || !n.servesAny()) {
+	if err := n.Settled(); err != nil && (waited < leaderPatience || !n.servesAny()) {
 		return err
 	}
 	n.wasReady.Store(true)

@@ -25,7 +25,7 @@ func (c *testCluster) awaitUnready(id int32, why string) {
 	})
 }
 
-// While a replica of a node is offline or catches up, its partition might not outlive
+// While a replica of a starting node is offline or catches up, its partition might not outlive
 // another node: this one is not ready. What concerns no other node does not matter, and
 // a partition without a leader does for a while only.
 func TestClusterReady(t *testing.T) {
@@ -59,8 +59,11 @@ func TestClusterReady(t *testing.T) {
 			n.replica(replication.GroupID{Topic: n.Image().Topic(topic).ID}).part.Failed(errors.New("broken"))
 		}
 		fail("alone")
+		n.wasReady.Store(false)
 		must(t, n.Ready())
 		fail("pair")
+		must(t, n.Ready()) // a node that has been ready keeps its clients
+		n.wasReady.Store(false)
 		c.awaitUnready(3, "pair-0 is offline")
 
 		c.stop(3)

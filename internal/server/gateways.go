@@ -14,6 +14,7 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/auth/certs"
 	"github.com/fanfold/fanfold/internal/gateway"
+	"github.com/fanfold/fanfold/internal/node"
 )
 
 // Gateway is the port of a protocol beside Kafka's and the HTTP API.
@@ -68,15 +69,19 @@ func (s *Server) listenGateway(ctx context.Context, cfg *Config, name string, se
 // serveGateways starts the protocols whose ports are open. All ports beside Kafka's share the files
 // that the broker leaves them.
 func (s *Server) serveGateways(cfg *Config) {
+	health := node.HealthOf(s.Node)
+	health.OnOutage(s.disconnectClients)
 	room := s.Broker.ShareFiles(s.otherConnections)
 	roomFor := func(own func() int) func() int {
 		return func() int { return room() - s.otherConnections() + own() }
 	}
 	if s.Web != nil {
+		s.Web.SetOutage(health.Outage)
 		s.Web.SetRoom(func() int { return max(roomFor(s.Web.Connections)(), leastWebConnections) })
 	}
 	open := func(g *Gateway, set configs.GatewayPort) gateway.Port {
 		g.Listener = heldListener{g.Listener, s.admitted, s.tasksCtx.Done()}
+		g.Outage = health.Outage
 		g.Room = roomFor(func() int { return s.connectionsOf(g) })
 		switch {
 		case set.Anonymous:
@@ -92,6 +97,18 @@ func (s *Server) serveGateways(cfg *Config) {
 
 	if s.AMQP != nil {
 		s.started(s.AMQP, s.Exchanges.Serve(open(s.AMQP, cfg.Gateways.AMQP)))
+	}
+}
+
+// disconnectClients ends the connections of all ports beside Kafka's.
+func (s *Server) disconnectClients(why error) {
+	if s.Web != nil {
+		s.Web.Disconnect(why)
+	}
+	for _, g := range s.gateways {
+		if server := s.serverOf(g); server != nil {
+			server.Disconnect(why)
+		}
 	}
 }
 

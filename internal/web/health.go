@@ -1,6 +1,10 @@
 package web
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/fanfold/fanfold/internal/gateway"
+)
 
 // Starting sets what /readyz says that the process waits for, until SetNode is called.
 func (s *Server) Starting(waitsFor string) { s.waitsFor.Store(&waitsFor) }
@@ -39,4 +43,26 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 		}
 	}
 	writeText(w, http.StatusOK, text)
+}
+
+// SetOutage sets the function that returns why the node is out of service, or nil.
+func (s *Server) SetOutage(outage func() error) { s.outage.Store(&outage) }
+
+// Disconnect closes all connections, because the node has gone out of service.
+func (s *Server) Disconnect(why error) { s.server.Disconnect(why) }
+
+// turnAway responds with 503 if the node is out of service, and reports whether it did.
+func (s *Server) turnAway(w http.ResponseWriter, r *http.Request) bool {
+	outage := s.outage.Load()
+	if outage == nil {
+		return false
+	}
+	why := (*outage)()
+	if why == nil {
+		return false
+	}
+	gateway.Drain(r)
+	w.Header().Set("Connection", "close")
+	writeNotServed(w, "this node is out of service, because "+why.Error()+"; ask another node")
+	return true
 }

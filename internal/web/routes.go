@@ -29,7 +29,9 @@ func (s *Server) routes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case isOfAPI(r.URL.Path):
-			s.serveAPI(s.api.Load(), w, r)
+			if !s.turnAway(w, r) {
+				s.serveAPI(s.api.Load(), w, r)
+			}
 		case strings.HasPrefix(r.URL.Path+"/", "/api/"):
 			s.serveAPI(s.management.Load(), w, r)
 		case strings.HasPrefix(r.URL.Path, "/debug/pprof/"):

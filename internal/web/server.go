@@ -50,6 +50,7 @@ type Server struct {
 	console    atomic.Pointer[http.Handler] // nil until SetConsole
 	profiler   atomic.Pointer[http.Handler] // nil until SetProfiler
 	room       atomic.Pointer[func() int]   // nil until SetRoom
+	outage     atomic.Pointer[func() error] // nil until SetOutage
 	stopping   atomic.Bool                  // see Stopping
 	closing    chan struct{}                // see Closing
 	beginClose sync.Once
@@ -116,6 +117,11 @@ func (s *Server) serveAPI(api *http.Handler, w http.ResponseWriter, r *http.Requ
 	if s.waitsFor.Load() != nil {
 		detail += "; /readyz shows what it waits for"
 	}
+	writeNotServed(w, detail)
+}
+
+// writeNotServed asks the caller to repeat a request that has had no effect.
+func writeNotServed(w http.ResponseWriter, detail string) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.Header().Set("Retry-After", "1")
 	w.WriteHeader(http.StatusServiceUnavailable)

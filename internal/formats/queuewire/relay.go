@@ -40,3 +40,21 @@ func SlackOf(broker *kmsg.Tags) time.Duration {
 	}
 	return time.Duration(binary.BigEndian.Uint32(value)) * time.Millisecond
 }
+
+// tagSilence is a tag of a fenced broker in a DescribeCluster response: UTF-8 text.
+const tagSilence = 10002
+
+// SetSilence says that a fenced broker is running, and why it takes no part in the cluster.
+func SetSilence(broker *kmsg.Tags, cause string) { broker.Set(tagSilence, []byte(cause)) }
+
+// SilenceOf reads what SetSilence has set. It returns "" if that is missing.
+func SilenceOf(broker *kmsg.Tags) string { return string(TagValue(broker, tagSilence)) }
+
+// tagStale is a tag of a DescribeCluster response: int8, 0.
+const tagStale = 10070
+
+// SetStale says that the node that answers may have an outdated view of the cluster.
+func SetStale(response *kmsg.Tags) { response.Set(tagStale, []byte{0}) }
+
+// IsStale reports whether SetStale was called.
+func IsStale(response *kmsg.Tags) bool { return len(TagValue(response, tagStale)) > 0 }

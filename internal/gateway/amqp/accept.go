@@ -37,8 +37,8 @@ func (g *Gateway) accept() {
 }
 
 func (g *Gateway) admit(nc net.Conn) {
-	if g.isCutOff() { // clients try their next address only if they cannot connect
-		g.log.Warn("a connection of AMQP is refused: this node hears no majority of its cluster")
+	if why := g.port.Outage(); why != nil { // clients try their next address only if they cannot connect
+		g.log.Warn("an AMQP connection is refused, because this node is out of service", "cause", why)
 		_ = nc.Close() // nothing was written
 		return
 	}

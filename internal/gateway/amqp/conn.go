@@ -301,7 +301,7 @@ func (c *conn) sayGoodbye(why error) {
 	if why != errGone && why != errClosed {
 		c.awaitCloseOk()
 	}
-	c.hangUp()
+	c.hangUp(why != errClosed)
 }
 
 // awaitCloseOk drops frames until the client has answered connection.close.
@@ -323,20 +323,23 @@ func (c *conn) awaitCloseOk() {
 	}
 }
 
-// hangUp ends the output, and drops the input until the client has closed its socket. A socket that is closed
-// earlier answers further bytes with a reset, and the client loses the last frames. Node's amqplib sends
-// connection.close ahead of the acks that it has queued.
-func (c *conn) hangUp() {
+// hangUp drops the input until the client has closed its socket. A socket that is closed earlier answers further
+// bytes with a reset, and the client loses the last frames. Node's amqplib sends connection.close ahead of the acks
+// that it has queued.
+//
+// With endOutput, the client also sees the end of the stream. That must not follow close-ok, because amqp091-go reads
+// on, and would report an error for an orderly close. RabbitMQ lets the client close first too.
+func (c *conn) hangUp(endOutput bool) {
 	var dropping sync.WaitGroup
 	socket, canHalfClose := c.socket.(interface{ CloseWrite() error })
 	if canHalfClose {
 		dropping.Go(c.dropInput) // a client may read only after it has sent all
 	}
 	c.writers.Wait()
-	if t, ok := c.nc.(*tls.Conn); ok {
+	if t, ok := c.nc.(*tls.Conn); ok && endOutput {
 		_ = t.CloseWrite() // serve cuts the connection in any case
 	}
-	if canHalfClose {
+	if canHalfClose && endOutput {
 		_ = socket.CloseWrite()
 	}
 	dropping.Wait()

@@ -50,9 +50,10 @@ func (g *Gateway) watchLeases() {
 	}
 }
 
-// isCutOff reports whether clients should go to another node. It is true before the first of them is dismissed.
-func (g *Gateway) isCutOff() bool {
-	return g.queues.Alone() >= settleWithin/2 && !g.queues.HearsMajority()
+// Disconnect closes all connections, because the node has gone out of service. Clients then try their next address.
+func (g *Gateway) Disconnect(why error) {
+	err := errorf(ConnectionForced, "this node is out of service, because %v; connect to another node", why)
+	g.eachConn(func(c *conn) { c.dismiss(err) })
 }
 
 // giveUp dismisses the workers that cannot stay while some node is silent. alone is for how long this node has heard

@@ -54,6 +54,7 @@ type Server struct {
 
 	cfg        Config
 	anonymous  gateway.Anonymous
+	outage     func() error
 	address    string // for requests without Host
 	publicHost string
 	requests   sync.Pool // of *Request
@@ -75,7 +76,7 @@ const (
 // Serve begins to answer on a port, and returns.
 func Serve(port gateway.Port, cfg Config) *Server {
 	cfg.PublicURL, cfg.SNS = strings.TrimRight(cfg.PublicURL, "/"), cmp.Or(cfg.SNS, &Service{Name: "sns"})
-	s := &Server{cfg: cfg, anonymous: port.Anonymous, address: port.Listener.Addr().String()}
+	s := &Server{cfg: cfg, anonymous: port.Anonymous, outage: port.Outage, address: port.Listener.Addr().String()}
 	s.open, s.close = context.WithCancel(context.Background())
 	if public, err := url.Parse(cfg.PublicURL); err == nil {
 		s.publicHost = public.Host
@@ -140,7 +141,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, from *http.Request) {
 	if !action.Unsigned {
 		err = cmp.Or(r.NoLogin, err)
 	}
-	switch {
+	switch outage := s.outage(); {
+	case outage != nil:
+		w.Header().Set("Connection", "close") // so that a load balancer chooses a node again
+		err = ServiceUnavailable.Errorf("This node is out of service, because %v. Try again at another node.", outage)
 	case err != nil:
 	case r.Action == "":
 		r.send(w, http.StatusNotFound, []byte("<UnknownOperationException/>\n"))

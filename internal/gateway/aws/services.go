@@ -54,6 +54,10 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) bool {
 	if r.URL.Path != "/health" || r.URL.RawQuery != "" || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
 	}
+	if why := s.outage(); why != nil {
+		http.Error(w, "this node is out of service: "+why.Error(), http.StatusServiceUnavailable)
+		return true
+	}
 	_, _ = io.WriteString(w, "OK\n") // the client has left
 	return true
 }

@@ -94,7 +94,7 @@ type Replica interface {
 	// not lead.
 	Followed(node int32) (era uint64)
 
-	// GiveUp notes that others were told that this replica does not lead in a term.
+	// GiveUp ends the replica's leadership of a term. It does not wait for the disk.
 	GiveUp(term uint64)
 
 	// Hangs reports whether a write has taken so long that the disk counts as hanging. It
@@ -156,6 +156,7 @@ type Elector struct {
 	slack    func(node int32) time.Duration
 	stood    func(cause Cause)
 	Retiring bool // this node is about to stop, so its replicas do not stand
+	Abstains bool // this node has a fault, so it leads nothing that the other voters can lead without it
 	Opening  bool // this node does not serve clients yet, so others stand first
 	// RaisedBy is how much a restore has added to the terms, if all copies run. It is mostly 0.
 	RaisedBy uint64
@@ -420,14 +421,24 @@ func (e *Elector) Resign(s *seat, now time.Time) {
 	}
 }
 
-// Watch gives up groups that are led here while their disk hangs.
+// Watch gives up groups that are led here while their disk hangs, or while this node abstains.
 func (e *Elector) Watch(now time.Time) {
 	for _, s := range e.Seats {
-		if s.led != 0 && s.Hangs(now) {
+		switch {
+		case s.led == 0:
+		case s.Hangs(now):
 			e.Resign(s, now)
+		case e.Abstains:
+			if v, _ := s.View(); e.abstainsFrom(v) {
+				e.Resign(s, now)
+			}
 		}
 	}
 }
+
+// abstainsFrom reports whether this node leaves a group to its other voters. One other voter is no majority, and
+// could not be elected if this replica has more entries.
+func (e *Elector) abstainsFrom(v View) bool { return e.Abstains && len(v.Voters) > 2 }
 
 // own returns the report about this node's replica.
 func (e *Elector) own(s *seat, v View, ok bool, now time.Time) Report {
@@ -455,7 +466,7 @@ func (e *Elector) own(s *seat, v View, ok bool, now time.Time) Report {
 }
 
 func (e *Elector) mayStand(s *seat, v View, now time.Time) bool {
-	return v.Voter && v.Last > 0 && !e.Retiring && !s.Hangs(now)
+	return v.Voter && v.Last > 0 && !e.Retiring && !e.abstainsFrom(v) && !s.Hangs(now)
 }
 
 // Survey handles the reports of a peer, and answers them.

@@ -6,7 +6,6 @@ type View struct {
 	Voter    bool    // this replica has a vote
 	Leader   int32   // node that leads in the term; −1: unknown
 	Leads    bool    // this replica leads
-	GivenUp  bool    // this replica has told others that it no longer leads
 	Term     uint64
 	LastTerm uint64 // of the last entry in the log
 	Last     uint64 // its index

@@ -1,0 +1,65 @@
+package broker
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/protocol"
+)
+
+// Kafka's protocol has no way to say "ask another broker". librdkafka and the Java client keep asking the broker to
+// which they are connected, whatever it responds, and move on only when the connection ends. So a node that is out of
+// service closes the connection where it would otherwise respond that it knows no leader or coordinator. It still
+// serves the partitions that it can lead without the others, and the requests that describe it.
+
+// commandLineSoftware is the name that Fanfold's command line gives in ApiVersions.
+const commandLineSoftware = "fanfold"
+
+// followHealth makes the listeners act on the node's health.
+func (s *Server) followHealth() {
+	s.health = node.HealthOf(s.node.Core)
+	s.health.OnOutage(s.disconnectClients)
+}
+
+// disconnectClients closes all connections, as the end of the process would. That ends requests which wait for
+// a hanging disk or for an unreachable node.
+func (s *Server) disconnectClients(error) {
+	s.mu.Lock()
+	conns := slices.Collect(maps.Keys(s.mu.conns))
+	s.mu.Unlock()
+	for _, c := range conns {
+		c.sendElsewhere()
+	}
+}
+
+// sendElsewhere closes the connection if the node is out of service, and reports whether it did. The command line
+// chooses a node by itself, and must be able to examine the last node of a cluster.
+func (c *conn) sendElsewhere() bool {
+	if c.srv.health.Outage() == nil || c.listener.ofGateway {
+		return false
+	}
+	if software := c.software.Load(); software != nil && software.name == commandLineSoftware {
+		return false
+	}
+	resetAtClose(c.nc)
+	c.abort()
+	return true
+}
+
+// lacksLeader reports whether a Metadata response names no leader for any partition of a topic.
+func lacksLeader(t kmsg.MetadataResponseTopic) bool {
+	return !slices.ContainsFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader >= 0 })
+}
+
+// outageError returns the error for a fetch from a replica that does not lead, if the node is out of service. The
+// replica gets no further records, or is about to get none, and a consumer would wait there without any error.
+func (s *Server) outageError(r Replica) error {
+	if why := s.health.Outage(); why != nil && !r.Serving() {
+		return protocol.Errorf(kerr.NotLeaderForPartition, "this node is out of service: %v", why)
+	}
+	return nil
+}

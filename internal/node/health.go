@@ -1,0 +1,267 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/errno"
+	"github.com/fanfold/fanfold/internal/raftextra"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// The times of health.go are counted in checks and not read from a clock, so that a pause of the whole process is no fault.
+const (
+	healthInterval = 250 * time.Millisecond
+
+	// cutOffAfter is how long a node stays in service while it reaches no majority. It cannot tell whether the other
+	// nodes are cut off too, so it waits out short network outages.
+	cutOffAfter = 6 * time.Second
+
+	// settleAfter is how long the reason must last before a node withdraws or returns. It is longer than the others
+	// need to notice a fault of their own, so a fault that hits all nodes at once makes none of them withdraw.
+	settleAfter = 3 * time.Second
+)
+
+// The reasons for which a node is out of service. Clients see them without authentication, so they have no details.
+var (
+	errCutOff = errors.New("it cannot reach a majority of the nodes")
+	faultText = map[raftextra.Fault]error{
+		raftextra.DiskHangs:     errors.New("its disk does not respond"),
+		raftextra.DiskFails:     errors.New("its disk cannot be written"),
+		raftextra.MetadataFails: errors.New("its metadata store cannot be written"),
+	}
+)
+
+// Health decides whether a node is in service. The listeners, /readyz, the findings and the elections all read that
+// decision. A node is out of service if it is cut off from the majority, or if it has withdrawn because its storage
+// has failed while the others can do its work. docs/internals/cluster.md#health explains the rules.
+//
+// A nil Health, like that of a single node, is always in service.
+type Health struct {
+	node     *Node
+	raft     raftextra.Node
+	metadata raftextra.Metadata
+	probe    diskProbe
+
+	state atomic.Pointer[healthState]
+
+	mu struct {
+		sync.Mutex
+		onOutage []func(why error)
+	}
+}
+
+// healthState is the result of a check. It is replaced and never changed.
+type healthState struct {
+	fault         raftextra.Fault
+	detail        error // the error behind fault, if there is one
+	participation raftextra.Participation
+	outage        error // why the node is out of service; nil if it is in service
+
+	alone    time.Duration // for how long the node has reached no majority
+	differed time.Duration // for how long another participation has been called for
+}
+
+// observation is what one check finds.
+type observation struct {
+	fault  raftextra.Fault
+	detail error
+	cutOff bool // the node hears neither a majority of the metadata's voters nor one of all nodes
+
+	// A node is sound if it is running and reports no fault.
+	majoritySound bool // the sound other nodes are a majority of the metadata's voters
+	allSound      bool // all other nodes are sound
+}
+
+// participation returns how far a node should take part in its cluster.
+func (o observation) participation() raftextra.Participation {
+	switch {
+	case o.fault == raftextra.NoFault, !o.majoritySound:
+		return raftextra.Participates
+	case o.fault == raftextra.MetadataFull:
+		// Replicas fill up together, and workers must be able to drain the queues through every node.
+		return raftextra.Follows
+	case o.fault == raftextra.MetadataFails && !o.allSound:
+		// Its partition replicas still work, and some majorities depend on them.
+		return raftextra.Participates
+	}
+	return raftextra.Withdrawn
+}
+
+// next returns the state after one more check.
+func (s healthState) next(o observation) healthState {
+	s.fault = o.fault
+	s.detail = o.detail
+	s.differed += healthInterval
+	if wanted := o.participation(); wanted == s.participation || s.differed >= settleAfter {
+		s.participation = wanted
+		s.differed = 0
+	}
+	s.alone += healthInterval
+	if !o.cutOff {
+		s.alone = 0
+	}
+	switch {
+	case s.participation == raftextra.Withdrawn && faultText[o.fault] != nil:
+		s.outage = faultText[o.fault]
+	case s.participation == raftextra.Withdrawn: // the fault has just ended, and remains the reason
+	case s.alone >= cutOffAfter, s.outage != nil && o.cutOff:
+		s.outage = errCutOff
+	default:
+		s.outage = nil
+	}
+	return s
+}
+
+// HealthOf returns the Health of a node, or nil if that is not a *Node. It is not a method, because those of Node are
+// public (broker.LocalNode).
+func HealthOf(core Core) *Health {
+	if n, ok := core.(*Node); ok {
+		return n.health.Load()
+	}
+	return nil
+}
+
+// Outage returns why the node is out of service, or nil. It takes no lock.
+func (h *Health) Outage() error {
+	if h == nil {
+		return nil
+	}
+	return h.state.Load().outage
+}
+
+// OnOutage registers a function that is called whenever the node goes out of service. It must not block.
+func (h *Health) OnOutage(f func(why error)) {
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.onOutage = append(h.mu.onOutage, f)
+}
+
+// Stale reports whether the node's view of the cluster cannot be trusted.
+func (h *Health) Stale() bool {
+	if h == nil {
+		return false
+	}
+	s := h.state.Load()
+	return s.outage != nil || s.fault != raftextra.NoFault || !h.node.HearsMajority()
+}
+
+// errAskedIsOut is what a withdrawn node says about the others, which are running although it ignores them.
+var errAskedIsOut = errors.New("the node that was asked has withdrawn from the cluster, and has no contact with it")
+
+// Silent returns why a node is not heard from although it is running. It returns nil if that node is heard from, or
+// seems to be down.
+func (h *Health) Silent(node int32) error {
+	if h == nil || h.node.Alive(node) {
+		return nil
+	}
+	fault, running := h.raft.PeerFault(node)
+	if running && h.withdrawn() {
+		return errAskedIsOut
+	}
+	return faultText[fault]
+}
+
+func (h *Health) withdrawn() bool {
+	return h != nil && h.state.Load().participation == raftextra.Withdrawn
+}
+
+// startHealth begins to check a node that has peers.
+func (n *Node) startHealth() {
+	if n.mesh == nil {
+		return
+	}
+	h := &Health{node: n, raft: raftextra.OfNode(n.raft), metadata: raftextra.OfMetadata(n.metadata)}
+	h.state.Store(&healthState{})
+	n.health.Store(h)
+	n.done.Go(func() { h.probe.run(n.running, n) })
+	n.done.Go(func() { h.run(n.running) })
+}
+
+func (h *Health) run(ctx context.Context) {
+	for wait.For(ctx, healthInterval) {
+		before := h.state.Load()
+		now := before.next(h.observe())
+		h.state.Store(&now)
+		h.act(before, &now)
+	}
+}
+
+// observe makes one check. It must not touch the disk, which may hang.
+func (h *Health) observe() observation {
+	n := h.node
+	var o observation
+	o.fault, o.detail = h.ownFault()
+	nodes := n.Image().Nodes()
+	var heard, sound, voters, soundVoters int
+	for _, other := range nodes {
+		fault, running := h.raft.PeerFault(other.ID)
+		isSound := running && fault == raftextra.NoFault
+		votes := n.metadata.Votes(other.ID)
+		heard += countIf(n.Alive(other.ID))
+		sound += countIf(isSound)
+		voters += countIf(votes)
+		soundVoters += countIf(votes && isSound)
+	}
+	o.cutOff = 2*heard <= len(nodes) && !n.HearsMajority()
+	o.majoritySound = 2*soundVoters > voters
+	o.allSound = sound == len(nodes)-1
+	return o
+}
+
+func countIf(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
+}
+
+// ownFault returns what is wrong with the storage that the whole node depends on.
+func (h *Health) ownFault() (raftextra.Fault, error) {
+	hangs, diskErr := h.probe.result()
+	metadataErr := h.metadata.Failure()
+	switch {
+	case hangs || h.metadata.Hangs():
+		return raftextra.DiskHangs, nil
+	case diskErr != nil:
+		return raftextra.DiskFails, diskErr
+	case isFull(metadataErr):
+		return raftextra.MetadataFull, metadataErr
+	case metadataErr != nil:
+		return raftextra.MetadataFails, metadataErr
+	}
+	return raftextra.NoFault, nil
+}
+
+func isFull(err error) bool { return errno.Is(err, syscall.ENOSPC) || errno.Is(err, syscall.EDQUOT) }
+
+// act carries out the difference between two states.
+func (h *Health) act(before, now *healthState) {
+	logger := h.node.opts.Logger
+	if now.fault != before.fault {
+		h.raft.SetFault(now.fault)
+	}
+	if now.participation != before.participation {
+		h.raft.SetParticipation(now.participation)
+	}
+	switch {
+	case now.outage != nil && before.outage == nil:
+		logger.Error("this node is out of service, and sends its clients to the other nodes", "cause", now.outage, "error", now.detail)
+		h.mu.Lock()
+		listeners := slices.Clone(h.mu.onOutage)
+		h.mu.Unlock()
+		for _, f := range listeners {
+			f(now.outage)
+		}
+	case now.outage == nil && before.outage != nil:
+		logger.Info("this node is in service again")
+	}
+}

@@ -1,0 +1,66 @@
+package raftextra
+
+import "time"
+
+// Fault is a failure of a node's own storage. Heartbeats carry it in four bits, so the numbers never change.
+type Fault uint8
+
+// The faults.
+const (
+	NoFault       Fault = iota
+	DiskHangs           // a write to the disk does not return
+	DiskFails           // writes to the disk return errors
+	MetadataFails       // the metadata store cannot be written
+	MetadataFull        // the metadata store cannot be written, because its disk is full
+)
+
+// Participation says how far a node takes part in its cluster.
+type Participation uint8
+
+const (
+	// Participates is the normal state.
+	Participates Participation = iota
+	// Follows means that the node leads no Raft group that the other voters can run without it.
+	Follows
+	// Withdrawn means that the node also stops responding to heartbeats, and ignores the responses to its own.
+	// The others then treat it as a dead node, and it treats itself as cut off, so no service needs a further case.
+	Withdrawn
+)
+
+// Node has the calls with which a node with a fault leaves its work to the others.
+type Node interface {
+	// SetFault sets the fault that this node's heartbeats report.
+	SetFault(Fault)
+	// PeerFault returns the fault that another node reports. running is false if it has sent no heartbeat lately.
+	// Unlike the failure detector, this also works while one of the two nodes is withdrawn.
+	PeerFault(node int32) (fault Fault, running bool)
+	// SetParticipation changes how far this node takes part in its cluster.
+	SetParticipation(Participation)
+	// HangingWrites returns how many partition replicas have been waiting too long for a write, and the longest wait.
+	HangingWrites() (replicas int, longest time.Duration)
+}
+
+// Metadata is a node's replica of the metadata.
+type Metadata interface {
+	// Failure returns why the replica is offline, or nil.
+	Failure() error
+	// Hangs reports whether the replica has been waiting too long for a write.
+	Hangs() bool
+}
+
+// Package replication sets OfNode and OfMetadata, and package peer sets Reconnect.
+var (
+	// OfNode returns the calls of a *replication.Node.
+	OfNode func(node any) Node
+	// OfMetadata returns the calls of a *replication.MetadataGroup.
+	OfMetadata func(group any) Metadata
+	// Reconnect closes all connections of a *peer.Mesh, which then opens new ones.
+	Reconnect func(mesh any)
+)
+
+// Abandoner is the request of a proposal whose caller can be answered while the proposal is still being written.
+type Abandoner interface {
+	// Abandon reports to the caller that the outcome is unknown. The proposal's bytes remain in use, and the
+	// machine is still told what becomes of the proposal if the write ever returns.
+	Abandon(err error)
+}

@@ -1,0 +1,89 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/fanfold/fanfold/internal/raftextra"
+	"github.com/fanfold/fanfold/replication/internal/election"
+)
+
+// runningWithin is how old a peer's last heartbeat may be for that peer to count as running.
+const runningWithin = time.Second
+
+// nodeFaults implements raftextra.Node. The node decides when it withdraws (internal/node/health.go).
+type nodeFaults struct{ n *Node }
+
+func (f nodeFaults) SetFault(fault raftextra.Fault) {
+	l := f.n.liveness
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.fault = fault
+}
+
+func (f nodeFaults) PeerFault(node int32) (fault raftextra.Fault, running bool) {
+	l := f.n.liveness
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.mu.peers[node]
+	if p == nil || l.now().Sub(p.beat) > runningWithin+l.slack(node) {
+		return raftextra.NoFault, false
+	}
+	return p.fault, true
+}
+
+func (f nodeFaults) SetParticipation(p raftextra.Participation) {
+	n := f.n
+	n.liveness.mu.Lock()
+	n.liveness.mu.withdrawn = p == raftextra.Withdrawn
+	n.liveness.mu.Unlock()
+	abstains := p != raftextra.Participates
+	n.cfg.Router.abstains.Store(abstains)
+	n.elections.post(func(e *election.Elector, now time.Time) {
+		e.Abstains = abstains
+		e.Watch(now)
+	})
+	if p == raftextra.Withdrawn {
+		// Calls between nodes have no timeout, because they fail with their connection when a node dies.
+		raftextra.Reconnect(n.cfg.Router.mesh)
+	}
+}
+
+func (f nodeFaults) HangingWrites() (replicas int, longest time.Duration) {
+	if f.n.writing.Load() == 0 {
+		return 0, 0
+	}
+	now := time.Now()
+	for _, g := range f.n.allGroups() {
+		if g.candidate.Hangs(now) {
+			replicas++
+			longest = max(longest, g.candidate.waited(now))
+		}
+	}
+	return replicas, longest
+}
+
+// recoveredAfter is how long a new instance of the metadata group must run without entries to store, before the failure
+// of the last one counts as over. If entries are missing, the leader resends them within that time.
+const recoveredAfter = 3 * time.Second
+
+// metadataFaults implements raftextra.Metadata.
+type metadataFaults struct{ g *MetadataGroup }
+
+func (f metadataFaults) Failure() error {
+	g := f.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.mu.raft != nil && time.Since(g.mu.since) >= recoveredAfter {
+		g.mu.failure = nil
+	}
+	return g.mu.failure
+}
+
+func (f metadataFaults) Hangs() bool { return f.g.candidate.Hangs(time.Now()) }
+
+// recovered notes that the store has taken entries, so an earlier failure is over.
+func (g *MetadataGroup) recovered() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.failure = nil
+}

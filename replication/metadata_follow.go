@@ -127,6 +127,9 @@ func (g *MetadataGroup) voterNodes() []int32 {
 
 // missing says in words why there is no leader.
 func (g *MetadataGroup) missing() string {
+	if err := (metadataFaults{g}).Failure(); err != nil {
+		return fmt.Sprintf("the metadata store of this node is offline: %v", err)
+	}
 	nodes := g.voterNodes()
 	if len(nodes) == 0 {
 		return "this node has not been given the cluster's metadata yet"

@@ -135,6 +135,15 @@ func (h *Health) Outage() error {
 	return h.state.Load().outage
 }
 
+// MetadataOutage is Outage for clients that can do nothing without current metadata. It also returns an error while
+// the node stays in service although its metadata store has no space.
+func (h *Health) MetadataOutage() error {
+	if h != nil && h.state.Load().participation == raftextra.Follows {
+		return faultText[raftextra.MetadataFails]
+	}
+	return h.Outage()
+}
+
 // OnOutage registers a function that is called whenever the node goes out of service. It must not block.
 func (h *Health) OnOutage(f func(why error)) {
 	if h == nil {
@@ -192,6 +201,9 @@ func (h *Health) run(ctx context.Context) {
 		now := before.next(h.observe())
 		h.state.Store(&now)
 		h.act(before, &now)
+		if !h.node.wasReady.Load() {
+			_ = h.node.Ready() // so that the start ends even if nobody asks
+		}
 	}
 }
 

@@ -81,7 +81,6 @@ func (s *Server) serveGateways(cfg *Config) {
 	}
 	open := func(g *Gateway, set configs.GatewayPort) gateway.Port {
 		g.Listener = heldListener{g.Listener, s.admitted, s.tasksCtx.Done()}
-		g.Outage = health.Outage
 		g.Room = roomFor(func() int { return s.connectionsOf(g) })
 		switch {
 		case set.Anonymous:
@@ -92,10 +91,12 @@ func (s *Server) serveGateways(cfg *Config) {
 		return g.Port
 	}
 	if s.SQS != nil {
+		s.SQS.Outage = health.Outage
 		s.started(s.SQS, s.serveAWS(open(s.SQS, cfg.Gateways.SQS), cfg))
 	}
 
 	if s.AMQP != nil {
+		s.AMQP.Outage = health.MetadataOutage // declaring a queue and starting a consumer need current metadata
 		s.started(s.AMQP, s.Exchanges.Serve(open(s.AMQP, cfg.Gateways.AMQP)))
 	}
 }

@@ -28,6 +28,8 @@ type Disk struct {
 		failOneIn int // one in so many writes and syncs fails; zero: none
 		full      bool
 		hang      chan struct{} // not nil: syncs wait until it is closed
+		metadata  error         // not nil: writes and syncs of the metadata fail with it
+		confined  string        // not empty: the faults affect only the files below this directory
 		lagUntil  time.Time     // syncs of the metadata wait until then
 	}
 }
@@ -143,6 +145,20 @@ func (d *Disk) Hang() {
 	}
 }
 
+// FailMetadata makes the writes and syncs of the metadata fail from now on.
+func (d *Disk) FailMetadata(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.metadata = err
+}
+
+// Confine limits errors and hangs to the files below a directory, as if that had a disk of its own.
+func (d *Disk) Confine(dir string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.confined = dir
+}
+
 // Lag makes the syncs of the metadata wait for that long. Partitions go on.
 func (d *Disk) Lag(last time.Duration) {
 	d.mu.Lock()
@@ -161,6 +177,8 @@ func (d *Disk) heal() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.failOneIn, d.mu.full = 0, false
+	d.mu.metadata = nil
+	d.mu.confined = ""
 	d.release()
 }
 
@@ -178,10 +196,15 @@ func (d *Disk) inject(op crashfs.Op) error {
 	d.mu.Lock()
 	hang, failOneIn := d.mu.hang, d.mu.failOneIn
 	took := time.Duration(d.mu.rng.Int64N(int64(longestSync)))
-	if strings.HasPrefix(op.Path, "/data/metadata") {
-		took = max(took, time.Until(d.mu.lagUntil))
+	if !strings.HasPrefix(op.Path, d.mu.confined) {
+		hang = nil
+		failOneIn = 0
 	}
 	var err error
+	if strings.HasPrefix(op.Path, "/data/metadata") {
+		took = max(took, time.Until(d.mu.lagUntil))
+		err = d.mu.metadata
+	}
 	if failOneIn > 0 && d.mu.rng.IntN(failOneIn) == 0 {
 		err = syscall.EIO
 	}

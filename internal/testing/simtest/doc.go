@@ -31,6 +31,9 @@
 // the speed of its links. Whenever the status has no problem, a node or a rack that no risk names may be killed.
 // Nothing may be lost, and no partition, group or metadata may pause for longer than a failover.
 //
+// With [Simulation.Sick] one node keeps running with a fault that is never healed. All work must continue in the
+// promised time, and the command line must name the node and the cause, whichever node it asks.
+//
 // With [Simulation.Tiered] old records are only in a store. It fails, hangs, answers slowly, and carries out writes
 // after it has reported an error. The checkers are the same, and the operator also rewinds a queue.
 //

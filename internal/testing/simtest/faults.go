@@ -56,6 +56,7 @@ type faults struct {
 	counts     map[string]int
 	later      []undo // sorted by time
 	lost       bool   // a replica lost its files in this phase
+	sick       bool   // a node has a Sickness in this phase
 	succeeding bool   // a succession is under way
 
 	library *libload.Load // nil: package client takes no part
@@ -81,6 +82,9 @@ func (f *faults) choose(names []string) {
 	if store, ok := f.cluster.cfg.Store.(*faultyStore); ok {
 		all = append(all, store.faultKinds()...)
 	}
+	if len(names) > 0 {
+		all = append(all, sickFaultKinds()...)
+	}
 	if f.library != nil {
 		all = append(all, libraryFaultKinds()...)
 	}
@@ -105,6 +109,7 @@ func (f *faults) choose(names []string) {
 // beginnings of two faults is about every.
 func (f *faults) run(ctx context.Context, lasts, every time.Duration) {
 	f.lost = false
+	f.sick = false
 	end := time.Now().Add(lasts)
 	next := time.Now()
 	for time.Now().Before(end) && ctx.Err() == nil {

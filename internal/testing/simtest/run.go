@@ -33,6 +33,11 @@ type Simulation struct {
 	Faults     []string
 	FaultEvery time.Duration
 
+	// Sick gives one of three nodes a fault that never ends, in the place of the phases. The seed chooses the node.
+	Sick *Sickness
+	// SickFor, if not zero, is when the progress and the reports are checked a second time.
+	SickFor time.Duration
+
 	// Kafka lets clients of franz-go take part, which cost more than the others.
 	Kafka bool
 
@@ -281,7 +286,7 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		err = errors.Join(err, c.Heal(), c.Close())
 	}()
 	w := newWorkload(c, s.Seed, files.recorder, s.topics())
-	w.moving = len(s.Faults) == 0
+	w.moving = len(s.Faults) == 0 && s.Sick == nil
 	f := newFaults(c, s.Seed)
 	if s.Operator {
 		f.operator = newOperator(w, s.Steady)
@@ -355,6 +360,14 @@ func (s Simulation) phases(c *Cluster, w *workload, f *faults) error {
 	w.startWorkers(working, &workers)
 	if s.Kafka {
 		if err := w.startKafka(ctx, clients.Go); err != nil {
+			return err
+		}
+	}
+	if s.Sick != nil {
+		if err := s.Sick.outlive(ctx, w, c.nodes[s.Seed%3], s.SickFor); err != nil {
+			return err
+		}
+		if err := s.heal(c); err != nil {
 			return err
 		}
 	}
@@ -445,7 +458,7 @@ func (s Simulation) judge(r *Result, files runFiles) error {
 
 // checkOptions tell the history checker about the topics.
 func (s Simulation) checkOptions(r *Result) history.Options {
-	opts := history.Options{KeepsAll: true, MaxAnomalies: 20, Lock: lockTime}
+	opts := history.Options{KeepsAll: true, MaxAnomalies: 20, Lock: lockTime, LateAcks: s.HTTP || s.SQS}
 	for _, t := range s.topics() {
 		if t.Trimmed || t.Shortened {
 			opts.Trimmed = append(opts.Trimmed, t.Name)

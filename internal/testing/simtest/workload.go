@@ -122,7 +122,10 @@ func (w *workload) made(what string, at place) {
 
 // goesOn waits until records of each partition are acknowledged and read, and offsets are
 // committed. A cluster may look healthy and do none of this.
-func (w *workload) goesOn(ctx context.Context) error {
+func (w *workload) goesOn(ctx context.Context) error { return w.goesOnFor(ctx, goesOnWithin) }
+
+// goesOnFor is goesOn with another time limit.
+func (w *workload) goesOnFor(ctx context.Context, within time.Duration) error {
 	awaited := map[progress]bool{{"offsets committed", place{}}: true}
 	for _, t := range w.topics {
 		for number := range t.Partitions {
@@ -140,7 +143,7 @@ func (w *workload) goesOn(ctx context.Context) error {
 	w.mu.Lock()
 	w.mu.awaited = awaited
 	w.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, goesOnWithin)
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for {
 		w.mu.Lock()
@@ -154,7 +157,7 @@ func (w *workload) goesOn(ctx context.Context) error {
 			return nil
 		}
 		if !wait.For(ctx, healthPoll) {
-			return fmt.Errorf("%v after the cluster was healthy there were no %s yet", goesOnWithin, missing)
+			return fmt.Errorf("for %v in which the cluster should have worked, there were no %s", within, missing)
 		}
 	}
 }

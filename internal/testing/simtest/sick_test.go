@@ -1,0 +1,267 @@
+//go:build ci
+
+package simtest
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/testing/amqpwire"
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/httpwire"
+	"github.com/fanfold/fanfold/internal/testing/longtest"
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// TestSickNodeThatNeverRecovers checks progress as well as safety. The seed chooses the node.
+func TestSickNodeThatNeverRecovers(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
+	// Raft's own timers fire after 20 to 40 s, and the metadata store is retried at growing intervals.
+	lasts := longtest.Size(t, 0, 0, time.Minute)
+	for i, sickness := range Sicknesses {
+		t.Run(sickness.Name, func(t *testing.T) {
+			simulateSeeds(t, longtest.Size(t, 0, 0, 2*time.Minute), func(seed uint64, _ int) Simulation {
+				seed += uint64(i)
+				return Simulation{Seed: seed, Nodes: 3, Sick: &sickness, SickFor: lasts, OneTopic: true, Queues: true, Transactions: true, HTTP: seed%2 == 0, SQS: seed%2 == 1}
+			})
+		})
+	}
+}
+
+// TestSickNodeAmongOtherFaults has nodes withdraw and return while others are killed, paused and cut off.
+func TestSickNodeAmongOtherFaults(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster with faults takes seconds")
+	faults := []string{"blackout", "pause", "cut", "slow link", "one-way"}
+	for _, sickness := range Sicknesses {
+		faults = append(faults, sickness.Name)
+	}
+	simulateSeeds(t, longtest.Size(t, 0, 0, 5*time.Minute), func(seed uint64, nodes int) Simulation {
+		return Simulation{Seed: seed, Nodes: max(nodes, 3), Phases: 1, Faults: faults, FaultEvery: 2 * time.Second, OneTopic: true, Queues: true, Transactions: true}
+	})
+}
+
+// withHealthyCluster runs a test on three nodes with HTTP, AMQP and the queue "jobs".
+func withHealthyCluster(t *testing.T, test func(c amqpCluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := amqpCluster{t: t, Cluster: New(Config{Seed: 1, Nodes: 3, AMQP: true, HTTP: true})}
+		t.Cleanup(func() {
+			c.must(c.Heal())
+			c.must(c.Close())
+		})
+		c.heal()
+		c.client(1, amqpwire.Declare("jobs", amqpwire.Durable, nil))
+		c.heal()
+		c.pass(time.Second)
+		test(c)
+	})
+}
+
+func (c amqpCluster) pass(d time.Duration) { wait.For(c.t.Context(), d) }
+
+// operator returns the command line's client, with the address of one node.
+func (c amqpCluster) operator(node int32) *admin.Client {
+	c.t.Helper()
+	client, err := c.commandLine(c.t.Context(), c.Node(node))
+	c.must(err)
+	c.t.Cleanup(client.Close)
+	return client
+}
+
+func (c amqpCluster) status(node int32) *admin.Status {
+	c.t.Helper()
+	status, err := admin.CheckCluster(c.t.Context(), c.operator(node))
+	c.must(err)
+	return status
+}
+
+// callHTTP returns the status of a request.
+func (c amqpCluster) callHTTP(node int32, method, path, body string) int {
+	c.t.Helper()
+	client := c.NewHTTPClient(2)
+	defer client.Close()
+	status, err := client.Call(c.t.Context(), node, method, path, []byte(body), new(httpwire.Answer))
+	c.must(err)
+	return status
+}
+
+func TestSickNodeTurnsClientsAwayUntilItRecovers(t *testing.T) {
+	for _, sickness := range Sicknesses {
+		t.Run(sickness.Name, func(t *testing.T) {
+			withHealthyCluster(t, func(c amqpCluster) {
+				idle := c.client(3)
+				sickness.begin(c.Cluster, c.Node(3))
+				c.client(1, amqpwire.Declare("other", amqpwire.Durable, nil))
+				c.pass(sickAfter)
+				if err := idle.Do(c.t.Context(), amqpwire.Prefetch(1)); err == nil {
+					c.t.Error("an AMQP connection without consumers is still open")
+				}
+				if client, err := c.dial(c.t.Context(), 1, 3); err == nil {
+					c.t.Error("a new AMQP connection is accepted", client.Close())
+				}
+				if status := c.callHTTP(3, http.MethodPost, "/v1/queues/jobs/take?wait=20s", ""); status != http.StatusServiceUnavailable {
+					c.t.Errorf("a take gets %d", status)
+				}
+
+				c.heal()
+				c.pass(settleTime)
+				c.must(c.Node(3).Local().Ready())
+				c.publish(c.client(3, amqpwire.Confirms()), "", "other", "back")
+				if status := c.status(3); !status.Well {
+					c.t.Errorf("after the recovery: %v", status.Problems)
+				}
+			})
+		})
+	}
+}
+
+// settleTime is long enough for a node to return to service.
+const settleTime = 10 * time.Second
+
+func TestStallOfAllNodesDisconnectsNobody(t *testing.T) {
+	for name, stall := range map[string]func(c amqpCluster){
+		"all disks hang, and recover one by one": func(c amqpCluster) {
+			for _, n := range c.nodes {
+				n.disk.Hang()
+			}
+			c.pass(30 * time.Second)
+			for _, n := range c.nodes {
+				c.must(n.Local().Ready())
+				n.disk.heal()
+				c.pass(time.Second)
+			}
+		},
+		"all processes pause": func(c amqpCluster) {
+			for _, n := range c.nodes {
+				c.Net.Pause(n.host)
+			}
+			c.pass(4 * time.Second)
+			for _, n := range c.nodes {
+				c.Net.Thaw(n.host)
+			}
+		},
+		"all links are down": func(c amqpCluster) {
+			c.isolate(c.Node(1))
+			c.isolate(c.Node(2))
+			c.pass(4 * time.Second)
+			c.Net.HealAll()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHealthyCluster(t, func(c amqpCluster) {
+				var clients []*amqpwire.Client
+				for _, n := range c.nodes {
+					clients = append(clients, c.client(n.ID, amqpwire.Confirms()))
+				}
+				stall(c)
+				c.pass(settleTime)
+				for _, client := range clients {
+					c.publish(client, "", "jobs", "still connected")
+				}
+			})
+		})
+	}
+}
+
+func TestNodeWithoutSpaceForMetadataStaysReady(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		full := c.Node(1)
+		c.callHTTP(full.ID, http.MethodPost, "/v1/queues/jobs/take", "") // the first take of a cluster changes the metadata
+		worker := c.client(full.ID, amqpwire.Consume("jobs", false))
+		full.disk.FailMetadata(syscall.ENOSPC)
+		c.callHTTP(2, http.MethodPut, "/v1/queues/first", "{}")
+		c.pass(sickAfter)
+		c.must(full.Local().Ready())
+		for i := range 12 { // enough that each coordinator is needed
+			if status := c.callHTTP(2, http.MethodPut, fmt.Sprint("/v1/queues/q", i), "{}"); status != http.StatusCreated {
+				c.t.Errorf("declaring queue %d: %d", i, status)
+			}
+		}
+		c.publish(c.client(2, amqpwire.Confirms()), "", "jobs", "drained")
+		c.receive(worker, "drained")
+		if status := c.callHTTP(full.ID, http.MethodPost, "/v1/queues/jobs/take", ""); status != http.StatusOK {
+			c.t.Errorf("a take gets %d", status)
+		}
+		if client, err := c.dial(c.t.Context(), 1, full.ID); err == nil {
+			c.t.Error("a new AMQP connection is accepted, although it could not start a consumer", client.Close())
+		}
+		for _, n := range c.nodes {
+			status := c.status(n.ID)
+			if !namesProblem(status, full, "metadata store is offline") || status.Metadata.Leader < 0 || !slices.Equal(status.Metadata.Silent, []int32{full.ID}) {
+				c.t.Errorf("node %d is asked: the metadata is %+v, and the problems are %v", n.ID, status.Metadata, status.Problems)
+			}
+		}
+	})
+}
+
+func TestNodeWithASickDiskUnderOneTopicStaysReady(t *testing.T) {
+	for text, fault := range map[string]func(d *Disk){"a disk does not respond": (*Disk).Hang, "cannot be written": func(d *Disk) { d.Fail(1) }} {
+		t.Run(text, func(t *testing.T) {
+			withHealthyCluster(t, func(c amqpCluster) {
+				n := c.Node(c.leaderOf("jobs"))
+				n.disk.Confine(topicDir(n.Local().Image().Topic("jobs").ID))
+				fault(n.disk)
+				large := strings.Repeat("x", 512<<10) // too large for the write-ahead log, which is on the other disk
+				c.callHTTP(n.ID, http.MethodPost, "/v1/topics/jobs/messages", large)
+				c.pass(time.Minute)
+				c.must(n.Local().Ready())
+				if status := c.callHTTP(n.ID, http.MethodPost, "/v1/topics/jobs/messages", large); status != http.StatusOK {
+					c.t.Errorf("a publish gets %d", status)
+				}
+				if status := c.status(n.ID); !namesProblem(status, n, text) {
+					c.t.Errorf("the problems are %v", status.Problems)
+				}
+			})
+		})
+	}
+}
+
+func TestOperatorReachesTheLastNode(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.Node(2).Kill(crashfs.DropAll, true)
+		c.Node(3).Kill(crashfs.KeepAll, false)
+		c.pass(settleTime)
+		if c.Node(1).Local().Ready() == nil {
+			c.t.Error("the last node is ready")
+		}
+		status := c.status(1)
+		if !namesProblem(status, c.Node(1), "cannot reach a majority") || !namesProblem(status, c.Node(2), "is down") || !namesProblem(status, c.Node(3), "is down") {
+			c.t.Errorf("the problems are %v", status.Problems)
+		}
+		losses, err := admin.RecoverPartitions(c.t.Context(), c.operator(1), nil, false, false)
+		if c.must(err); losses.Metadata == "" || !slices.Equal(losses.Up, []int32{1}) {
+			c.t.Errorf("recover finds %+v", losses)
+		}
+		// From here, that looks the same as a client and a node that are cut off together.
+		check, err := admin.CheckStop(c.t.Context(), c.operator(1), 2)
+		if c.must(err); check.Safe {
+			c.t.Errorf("can-stop says %+v", check)
+		}
+	})
+}
+
+func TestRecoverDiscardsNoNodeThatResponds(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.isolate(c.Node(1))
+		c.pass(2 * time.Second) // not yet out of service
+		losses, err := admin.RecoverPartitions(c.t.Context(), c.operator(1), nil, true, false)
+		if c.must(err); losses.Metadata != "" || len(losses.Partitions) > 0 {
+			c.t.Errorf("with a working majority, recover finds %+v", losses)
+		}
+		c.isolate(c.Node(2))
+		c.pass(settleTime)
+		losses, err = admin.RecoverPartitions(c.t.Context(), c.operator(1), nil, true, false)
+		if err == nil || !strings.Contains(err.Error(), "out of service") {
+			c.t.Errorf("with all nodes cut off, recover finds %+v, %v", losses, err)
+		}
+		if text := fmt.Sprint(c.status(1).Problems); strings.Contains(text, "is down") || strings.Contains(text, "cluster recover") {
+			c.t.Errorf("the problems are %s", text)
+		}
+	})
+}

@@ -32,6 +32,10 @@ type Options struct {
 	// it is not known, and [LetterOfAccepted] is not found.
 	Lock time.Duration
 
+	// LateAcks says that some workers have leases, as over HTTP and SQS. The ack of an expired lease counts if
+	// nobody holds the record then, even if another worker has had it in between.
+	LateAcks bool
+
 	// MaxAnomalies is how many are kept in the report; zero means 1,000.
 	MaxAnomalies int
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 )
 
 // job is what a share group has done with a record.
@@ -94,7 +95,7 @@ func (c *checker) finishJobs(p *partition) {
 		j.checkNumbers(found)
 		for i := range j.said {
 			if v := &j.said[i]; v.outcome == OK && !j.othersFinish(v) {
-				j.checkHolder(v, found)
+				j.checkHolder(v, &c.opts, found)
 			}
 		}
 		if j.letters > 1 {
@@ -178,7 +179,7 @@ func (j *job) othersFinish(v *verdict) bool {
 // checkHolder checks that nobody else got the record while a worker had it. That is from its
 // delivery until the broker took the worker's answer. If the worker accepted it, nobody may get
 // it ever after.
-func (j *job) checkHolder(v *verdict, found found) {
+func (j *job) checkHolder(v *verdict, opts *Options, found found) {
 	own := j.own(v)
 	if own == nil {
 		found(TwoWorkers, v.client, "worker %d was not given it, and its %v is taken", v.client, v.Verdict)
@@ -187,12 +188,20 @@ func (j *job) checkHolder(v *verdict, found found) {
 	for _, d := range j.deliveries {
 		switch {
 		case d.client == v.client:
+		case opts.LateAcks && v.Verdict == Accept && j.mayHaveEnded(&d, v.end, opts.Lock):
 		case d.after(own.end) && d.end < v.start:
 			found(TwoWorkers, d.client, "worker %d got it in delivery %d, while worker %d had it: its %v was taken later", d.client, d.number, v.client, v.Verdict)
 		case v.finishes() && d.number > own.number && !d.after(v.end):
 			found(Redelivered, d.client, "worker %d got it in delivery %d, after the %v of delivery %d", d.client, d.number, v.Verdict, own.number)
 		}
 	}
+}
+
+// mayHaveEnded reports whether a delivery's worker had released the record before a time, or its lock may have expired.
+func (j *job) mayHaveEnded(d *delivery, before int64, lock time.Duration) bool {
+	return lock > 0 && d.start+int64(lock) <= before || slices.ContainsFunc(j.said, func(v verdict) bool {
+		return v.client == d.client && v.Verdict == Release && v.outcome != Refused && d.end <= v.start && v.start < before
+	})
 }
 
 // checkKeys checks that no record is delivered after a later one with its key.

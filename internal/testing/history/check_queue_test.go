@@ -25,10 +25,11 @@ func (s *script) letter() *script {
 func TestQueues(t *testing.T) {
 	const ok, refused, unknown, sent = history.OK, history.Refused, history.Unknown, history.Sent
 	for name, c := range map[string]struct {
-		does func(s *script)
-		want history.AnomalyKind
-		none bool
-		lock time.Duration
+		does     func(s *script)
+		want     history.AnomalyKind
+		none     bool
+		lock     time.Duration
+		lateAcks bool
 	}{
 		"accepted": {does: func(s *script) { s.delivered(1, 1).said(1, history.Accept, ok) }, none: true},
 		"accepted at the second delivery": {does: func(s *script) {
@@ -52,6 +53,11 @@ func TestQueues(t *testing.T) {
 		"rejected, and comes again":    {does: func(s *script) { s.delivered(1, 1).said(1, history.Reject, ok).delivered(2, 2).letter() }, want: history.Redelivered},
 		"came again before its answer": {does: func(s *script) { lateAnswer(s, 2) }, want: history.Redelivered},
 		"two have it":                  {does: func(s *script) { s.delivered(1, 1).delivered(2, 1).said(1, history.Accept, ok) }, want: history.TwoWorkers},
+		"late ack after a release":     {does: ackAfterAnothersRelease, lateAcks: true, none: true},
+		"the same without leases":      {does: ackAfterAnothersRelease, want: history.TwoWorkers},
+		"late ack while another has it": {does: func(s *script) {
+			s.delivered(1, 1).delivered(2, 2).said(1, history.Accept, ok)
+		}, lock: time.Hour, lateAcks: true, want: history.TwoWorkers},
 		"two have it, one renews": {does: func(s *script) {
 			s.delivered(1, 1).delivered(2, 2).said(1, history.Renew, ok).said(1, history.Accept, unknown)
 		}, want: history.TwoWorkers},
@@ -70,7 +76,7 @@ func TestQueues(t *testing.T) {
 			s := newScript().acked(1, 0)
 			c.does(s)
 			s.read(9, 0, val(1, 1)).final(0, 1)
-			r := s.check(t, history.Options{KeepsAll: true, Queues: []string{topic}, Lock: c.lock})
+			r := s.check(t, history.Options{KeepsAll: true, Queues: []string{topic}, Lock: c.lock, LateAcks: c.lateAcks})
 			want := map[history.AnomalyKind]int64{c.want: 1}
 			if c.none {
 				want = map[history.AnomalyKind]int64{}
@@ -80,6 +86,10 @@ func TestQueues(t *testing.T) {
 			}
 		})
 	}
+}
+
+func ackAfterAnothersRelease(s *script) {
+	s.delivered(1, 1).delivered(2, 2).said(2, history.Release, history.OK).said(1, history.Accept, history.OK)
 }
 
 // lateAnswer has a worker ask before another one's accept is taken, and get its answer, in

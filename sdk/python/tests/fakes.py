@@ -55,11 +55,12 @@ class Node(BaseHTTPRequestHandler):
     do_PUT = do_DELETE = do_POST
 
     def reply(self, body):
+        """A body with "broker_version" is sent with that version's header, as from Fanfold 0.8 on."""
         text = json.dumps(body).encode()
+        version = f"Fanfold-Version: {body['broker_version']}\r\n" if "broker_version" in body else ""
+        head = f"HTTP/1.1 {body.get('status', 200)} -\r\n{version}Content-Length: {len(text)}\r\n\r\n"
         with suppress(ConnectionError):
-            self.wfile.write(
-                b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%s" % (body.get("status", 200), len(text), text)
-            )
+            self.wfile.write(head.encode() + text)
 
 
 class FakeNodes(unittest.TestCase):

@@ -2,7 +2,7 @@
 import { inspect } from "node:util";
 import { FanfoldError, checkOptions, refuseUnknown } from "./errors.js";
 import type { Transport } from "./transport.js";
-import { QUEUE_FIELDS, duration, queuePath, withOptionNames } from "./wire.js";
+import { QUEUE_FIELDS, duration, isUnknownField, queuePath, withOptionNames } from "./wire.js";
 
 /** The settings of `fanfold queue create`, whose --help explains them. Times are milliseconds. */
 export interface QueueOptions {
@@ -81,10 +81,10 @@ async function put(transport: Transport, topic: string, group: string | undefine
     return await transport.call<Made>("PUT", queuePath(topic, group), JSON.stringify(body));
   } catch (error) {
     if (!(error instanceof FanfoldError) || !["invalid", "conflict"].includes(error.code)) throw error;
-    if (error.message.includes('unknown field "retryFor"')) {
+    if (isUnknownField(error, "retry_for")) {
       throw new FanfoldError(error.code, `declare ${topic}: retryFor needs Fanfold 0.7 or later; upgrade the brokers, or set maxDeliveries instead`);
     }
-    if (!error.message.includes('unknown field "ifDeleted"')) throw new FanfoldError(error.code, `declare ${topic}: ${error.message}`);
+    if (!isUnknownField(error, "if_deleted")) throw new FanfoldError(error.code, `declare ${topic}: ${error.message}`);
   }
   transport.warn(`declare ${topic}: ifDeleted has no effect, because a broker before Fanfold 0.6 cannot check it`);
   return put(transport, topic, group, { ...body, if_deleted: undefined });

@@ -48,6 +48,8 @@ export class Request<T = unknown> {
   sent = false;
   /** The HTTP status, once the response has begun to arrive. */
   status = 0;
+  /** Whether the response has the Fanfold-Version header. */
+  hasVersion = false;
   /** Closes the connection. */
   abort = () => {};
   #resolveResponse!: (result: T | FanfoldError) => void;

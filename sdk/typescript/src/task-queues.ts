@@ -3,7 +3,7 @@ import { bodyOf, type QueueOptions } from "./declare.js";
 import { FanfoldError, checkOptions } from "./errors.js";
 import { backoff } from "./timers.js";
 import type { Transport } from "./transport.js";
-import { WAS_DELETED, queuePath, withOptionNames } from "./wire.js";
+import { QueueWasDeleted, isUnknownField, queuePath, withOptionNames } from "./wire.js";
 
 export type TaskQueueOptions = Omit<QueueOptions, "group" | "from" | "ifDeleted">;
 
@@ -31,7 +31,7 @@ async function createIfMissing(transport: Transport, queue: string, body: string
   const path = queuePath(queue, undefined);
   const conditional = JSON.stringify({ ...(JSON.parse(body) as object), ...KEEP_EXISTING });
   const made = await transport.call<Made>("PUT", path, conditional, { signal }).catch((error: unknown) => {
-    if (error instanceof FanfoldError && error.message.includes('unknown field "if_exists"')) return createInSteps(transport, path, body, signal);
+    if (isUnknownField(error, "if_exists")) return createInSteps(transport, path, body, signal);
     throw error;
   });
   for (const note of made.notes ?? []) transport.warn(`queue "${queue}": ${withOptionNames(note)}`);
@@ -58,7 +58,7 @@ export async function ensureQueue(transport: Transport, queue: string, body: str
     } catch (error) {
       if (!(error instanceof FanfoldError)) throw error;
       if (error.code === "denied") return; // the producer or worker role; a publish or take reports a missing queue
-      if (error.message === WAS_DELETED) {
+      if (error instanceof QueueWasDeleted) {
         const remedy = `create it with: fanfold queue create ${queue} --retry-for 8h --from end (which skips all jobs in the topic) or --from beginning (which runs them all)`;
         throw new FanfoldError(error.code, `queue "${queue}" was deleted while its topic stayed, so its finished jobs would run again; ${remedy}`);
       }

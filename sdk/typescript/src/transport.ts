@@ -5,6 +5,7 @@ import { hostname } from "node:os";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
 import { FanfoldError, MAX_TIMER_MS, checkInteger, refuseUnknown, textOf } from "./errors.js";
 import { Login, type Credentials } from "./login.js";
+import { classifyRefusals } from "./older-brokers.js";
 import { Request, ResponseTimes, race } from "./requests.js";
 import { backoff, setPatientTimeout } from "./timers.js";
 import { errorOf } from "./wire.js";
@@ -126,6 +127,7 @@ class Endpoint {
         const parts: Buffer[] = [];
         this.responses++;
         attempt.status = response.statusCode ?? 0;
+        attempt.hasVersion = "fanfold-version" in response.headers;
         response.on("data", (part: Buffer) => {
           parts.push(part);
           attempt.noteProgress();
@@ -290,7 +292,7 @@ export class Transport {
       }
       if (request.status < 500) node.departures = 0;
       else this.#leave(node);
-      request.finish(this.#read(node, method === "POST" && !options.withoutItems, request.status, text) as T);
+      request.finish(this.#read(node, method === "POST" && !options.withoutItems, request, text) as T);
     } catch (cause) {
       if (request.result !== undefined) return; // it was cancelled
       let error = cause instanceof FanfoldError ? cause : new FanfoldError("invalid", textOf(cause), { cause });
@@ -302,8 +304,9 @@ export class Transport {
   }
 
   /** Returns the JSON of a success or of a batch, which has a result for each item. Throws other answers. */
-  #read(node: Endpoint, hasItems: boolean, status: number, text: string): unknown {
+  #read(node: Endpoint, hasItems: boolean, { status, hasVersion }: Pick<Request, "status" | "hasVersion">, text: string): unknown {
     const body = parse(text);
+    if (body && !hasVersion) classifyRefusals(body);
     node.wrong = false;
     if (hasItems ? Array.isArray(body?.results ?? body?.messages) : body && status < 300) {
       this.#succeeded = true;

@@ -10,6 +10,8 @@ export interface Problem {
   detail: string;
   not_stored?: boolean;
   was_deleted?: boolean;
+  /** No broker sends it. See older-brokers.ts. */
+  unknownField?: string | undefined;
 }
 
 export interface Result {
@@ -40,16 +42,12 @@ export interface Taken extends Value {
 }
 
 /**
- * Brokers before 0.5 do not report their version. They are recognised, without an extra request, by responses
+ * Brokers before 0.8 do not report their version. Those before 0.5 are recognised, without an extra request, by responses
  * that no later broker gives: a job without its name or `visibility_ms`, and the refusal of a name that 0.5 introduced.
  */
 export function brokerTooOld(): FanfoldError {
   return new FanfoldError("broker_too_old", "this broker is older than Fanfold 0.5 and must be upgraded");
 }
-
-/** The last alternative is for nodes of 0.5 whose cluster still has the feature level of an older release. */
-const REFUSED_BEFORE_05 = /no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),/;
-const RESULTS_REFUSED = /no parameter "(wait|identity)"|unknown field "keep_results"/;
 
 /** The fields of PUT /v1/queues/NAME. The options of `declare` are the same in camel case. */
 export const QUEUE_FIELDS = new Set(
@@ -66,17 +64,29 @@ export function withOptionNames(text: string): string {
   });
 }
 
-export const WAS_DELETED =
+const WAS_DELETED =
   "the queue was deleted while its topic stayed, so its finished jobs would run again; " +
   'pass from: "end" to skip all jobs in the topic, or ifDeleted: "rerun" to run them';
 
-export function errorOf(problem: Problem): FanfoldError {
-  if (["invalid", "unavailable"].includes(problem.code) && REFUSED_BEFORE_05.test(problem.detail)) return brokerTooOld();
-  if (problem.code === "invalid" && RESULTS_REFUSED.test(problem.detail)) {
-    return new FanfoldError("broker_too_old", "results and waiting for a job need Fanfold 0.7; upgrade the brokers");
+/** if_deleted has refused to create a queue again. */
+export class QueueWasDeleted extends FanfoldError {}
+
+/** An older broker has refused a field of the request. */
+class UnknownField extends FanfoldError {
+  constructor(readonly field: string, problem: Problem) {
+    super(problem.code, withOptionNames(problem.detail));
   }
+}
+
+export function isUnknownField(error: unknown, field: string): boolean {
+  return error instanceof UnknownField && error.field === field;
+}
+
+export function errorOf(problem: Problem): FanfoldError {
+  if (problem.was_deleted) return new QueueWasDeleted(problem.code, WAS_DELETED);
+  if (problem.unknownField !== undefined) return new UnknownField(problem.unknownField, problem);
   const uncertain = problem.code === "unavailable" && !problem.not_stored;
-  return new FanfoldError(uncertain ? "uncertain" : problem.code, problem.was_deleted ? WAS_DELETED : withOptionNames(problem.detail));
+  return new FanfoldError(uncertain ? "uncertain" : problem.code, withOptionNames(problem.detail));
 }
 
 export function bytesOf(field: Value): Buffer {

@@ -62,10 +62,10 @@ async def _put(transport: Transport, topic: str, group: str | None, body: Json) 
     except FanfoldError as error:
         if error.code not in ("invalid", "conflict"):
             raise
-        if 'unknown field "retry_for"' in error.message:
+        if error._unknown_field == "retry_for":
             reason = "retry_for needs Fanfold 0.7 or later; upgrade the brokers, or set max_deliveries instead"
             raise FanfoldError(error.code, f"declare {topic}: {reason}") from None
-        if 'unknown field "if_deleted"' not in error.message:
+        if error._unknown_field != "if_deleted":
             raise FanfoldError(error.code, f"declare {topic}: {_with_option_names(error.message)}") from None
     log.warning("declare %s: if_deleted has no effect, because a broker before Fanfold 0.6 cannot check it", topic)
     del body["if_deleted"]

@@ -14,7 +14,7 @@ from ._log import log
 from ._options import QueueOptions, SubscribeOptions
 from ._signals import on_signals, signalled
 from ._transport import Transport, backoff
-from ._wire import WAS_DELETED, FanfoldError, Json, queue_path
+from ._wire import FanfoldError, Json, queue_path
 
 RETRIES: QueueOptions = {"max_deliveries": 17, "backoff": 10, "max_backoff": 3600}  # about eight hours
 SHORT_RETRIES = 600  # seconds; a rolling deploy can take this long
@@ -33,7 +33,7 @@ async def _create_if_missing(transport: Transport, queue: str, body: Json) -> No
     try:
         made = await transport.call("PUT", path, json.dumps(body | KEEP_EXISTING))
     except FanfoldError as error:
-        if 'unknown field "if_exists"' not in error.message:
+        if error._unknown_field != "if_exists":
             raise
         made = await _create_in_steps(transport, path, body)
     for note in made.get("notes", ()):
@@ -63,7 +63,7 @@ async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError 
         except FanfoldError as error:
             if error.code == "denied":  # the producer or worker role; a publish or take reports a missing queue
                 return None
-            if error.message == WAS_DELETED:
+            if error._was_deleted:
                 return FanfoldError(
                     error.code,
                     f'queue "{queue}" was deleted while its topic stayed, so its finished jobs would run again; '

@@ -22,6 +22,7 @@ from ._background import spawn
 from ._clock import monotonic, sleep
 from ._log import log
 from ._login import Login
+from ._older_brokers import classify_refusals
 from ._requests import MIN_LATE, Request, ResponseTimes, race
 from ._wire import FanfoldError, Json, error_of, text_of
 
@@ -106,13 +107,15 @@ class _ForeignAnswer(Exception):
         self.status = status
 
 
-def _parse(url: str, status: int, text: bytes) -> Json:
+def _parse(url: str, status: int, text: bytes, has_version: bool) -> Json:
     """Returns the JSON of a success or of a batch, which has a result for each item. Raises other answers."""
     try:
         body = json.loads(text)
     except ValueError:
         body = None  # a proxy has answered, or another kind of server
     if isinstance(body, dict):
+        if not has_version:
+            classify_refusals(body)
         if status < 300 or "results" in body:
             return body
         if "code" in body and "detail" in body:
@@ -334,7 +337,7 @@ class Transport:
             async for part in response.content.iter_any():
                 request.note_progress()
                 parts.append(part)
-            return _parse(node.url, response.status, b"".join(parts))
+            return _parse(node.url, response.status, b"".join(parts), "Fanfold-Version" in response.headers)
 
     def _succeed(self, request: Request, node: _Node, result: Json) -> None:
         node.unfit = False

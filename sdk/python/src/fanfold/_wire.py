@@ -2,7 +2,6 @@
 
 import base64
 import math
-import re
 from datetime import timedelta
 from typing import Any, TypeVar
 from urllib.parse import quote
@@ -23,6 +22,9 @@ class FanfoldError(Exception):
     `temporary` says whether waiting can cure it.
     """
 
+    _was_deleted = False  # if_deleted has refused to create a queue again
+    _unknown_field: str | None = None  # the field of the request that an older broker has refused
+
     def __init__(self, code: str, message: str, cause: BaseException | None = None) -> None:
         super().__init__(code, message)
         self.code = code
@@ -35,35 +37,28 @@ class FanfoldError(Exception):
 
 
 def broker_too_old() -> FanfoldError:
-    """Brokers before 0.5 do not report their version.
+    """Brokers before 0.8 do not report their version.
 
-    They are recognised, without an extra request, by responses that no later broker gives:
+    Those before 0.5 are recognised, without an extra request, by responses that no later broker gives:
     a job without its name or "visibility_ms", and the refusal of a name that 0.5 introduced.
     """
     return FanfoldError("broker_too_old", "this broker is older than Fanfold 0.5 and must be upgraded")
 
 
-# The last alternative is for nodes of 0.5 whose cluster still has the feature level of an older release.
-_REFUSED_BEFORE_05 = re.compile(
-    r'no parameter "repeat"|unknown field "max_running_time"|^this needs feature level (\d|1[0-2]),'
-)
-_RESULTS_REFUSED = re.compile(r'no parameter "(wait|identity)"|unknown field "keep_results"')
-
-WAS_DELETED = (
+_WAS_DELETED = (
     "the queue was deleted while its topic stayed, so its finished jobs would run again; "
     'pass start="end" to skip all jobs in the topic, or if_deleted="rerun" to run them'
 )
 
 
 def error_of(problem: Json) -> FanfoldError:
-    if problem["code"] in ("invalid", "unavailable") and _REFUSED_BEFORE_05.search(problem["detail"]):
-        return broker_too_old()
-    if problem["code"] == "invalid" and _RESULTS_REFUSED.search(problem["detail"]):
-        return FanfoldError("broker_too_old", "results and waiting for a job need Fanfold 0.7; upgrade the brokers")
-    if problem.get("was_deleted"):
-        return FanfoldError(problem["code"], WAS_DELETED)
     uncertain = problem["code"] == "unavailable" and not problem.get("not_stored")
-    return FanfoldError("uncertain" if uncertain else problem["code"], problem["detail"])
+    was_deleted = bool(problem.get("was_deleted"))
+    message = _WAS_DELETED if was_deleted else problem["detail"]
+    error = FanfoldError("uncertain" if uncertain else problem["code"], message)
+    error._was_deleted = was_deleted
+    error._unknown_field = problem.get("unknown_field")
+    return error
 
 
 def errors_of(results: list[Json]) -> list[FanfoldError | None]:

@@ -103,6 +103,9 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 			}
 			answer := func(err error) {
 				c.shareAcknowledged(out, topic, at, err)
+				if err != nil && session.selfPaced.Load() {
+					queuewire.SetCause(&out.UnknownTags, err)
+				}
 				stored()
 			}
 			if err != nil {

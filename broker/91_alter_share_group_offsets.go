@@ -213,4 +213,5 @@ func (c *conn) shareAltered(p *kmsg.AlterShareGroupOffsetsResponseTopicPartition
 	}
 	code, text := c.srv.shareError(err)
 	p.ErrorCode, p.ErrorMessage = code, &text
+	queuewire.SetCause(&p.UnknownTags, err)
 }

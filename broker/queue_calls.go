@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/formats/backupwire"
 	"github.com/fanfold/fanfold/internal/formats/findingwire"
 	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
@@ -34,6 +35,7 @@ func (s *Server) Listeners(queue.Internal) []*net.Listener {
 func describeClusterOrCall(ctx context.Context, k *call) answer {
 	c, req := k.conn, k.request.(*kmsg.DescribeClusterRequest)
 	resp := c.describeCluster(ctx, req).(*kmsg.DescribeClusterResponse)
+	featurelevel.BrokerVersion(c.srv.node.Image()).Set(&resp.UnknownTags)
 	backupwire.SetHold(&resp.UnknownTags, c.srv.node.Image().Hold())
 	if findingwire.Asked(&req.UnknownTags) {
 		c.addFindings(resp)

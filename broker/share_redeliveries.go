@@ -18,11 +18,11 @@ func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	lossLimit := f.lossLimit()
 	keepsResults := f.keepsResults()
 	ackMode := f.ackMode()
-	if len(redeliveries) == 0 && lossLimit == 0 && !keepsResults && ackMode == queuewire.AcksInSession {
+	tags := f.ackCauses()
+	if tags.Len() == 0 && len(redeliveries) == 0 && lossLimit == 0 && !keepsResults && ackMode == queuewire.AcksInSession {
 		chunks, _, err := f.encoder.Encode(h, &f.answer)
 		return chunks, err
 	}
-	var tags kmsg.Tags
 	if len(redeliveries) > 0 {
 		tags.Set(queuewire.TagRedeliveries, redeliveries)
 	}
@@ -43,6 +43,16 @@ func (f *shareFetchCall) encode(h protocol.Header) ([]protocol.Chunk, error) {
 	fields := tags.AppendEach(nil)
 	binary.BigEndian.PutUint32(chunks[0].Bytes, uint32(frameBytes+len(fields)-protocol.SizeBytes))
 	return append(chunks, protocol.Chunk{Bytes: fields, Tag: -1}), nil
+}
+
+// ackCauses returns the tagged field that says why the request's acknowledgements were refused, if any were.
+func (f *shareFetchCall) ackCauses() (tags kmsg.Tags) {
+	for i := range f.items {
+		if it := &f.items[i]; it.ackErr != nil && f.reportsStarts {
+			queuewire.AddAckCause(&tags, it.sharePartitionKey.topic, it.number, it.ackErr)
+		}
+	}
+	return tags
 }
 
 // ackMode returns the strictest mode among the partitions that have records in this response.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
-	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/passivewait"
 )
 
@@ -531,10 +529,9 @@ func (p *partition) lose(a *answer, err error) {
 }
 
 // saysLost reports whether a refused renewal means that the message is lost. A group that does not
-// allow renewals answers with the same code, and only the text tells.
+// allow renewals answers with the same code, but with another cause.
 func saysLost(err error) bool {
-	text := strings.ToLower(err.Error())
-	return errors.Is(err, kerr.InvalidRecordState) && !strings.Contains(text, setting.Renew) && !strings.Contains(text, "not enabled")
+	return errors.Is(err, kerr.InvalidRecordState) && queuewire.CauseOf(err) != queuewire.NoRenewal
 }
 
 func (p *partition) warnLost(offset int64, count int, cause error) {

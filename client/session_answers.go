@@ -80,6 +80,14 @@ func errorOf(code int16, text *string) error {
 	return err
 }
 
+// ackErrorOf is errorOf for the result of acknowledgements. queuewire.CauseOf returns the cause of its error.
+func ackErrorOf(code int16, text *string, partition kmsg.Tags) error {
+	if code == 0 {
+		return nil
+	}
+	return taggedError{errorOf(code, text), queuewire.PartitionFailure(code, text, &partition)}
+}
+
 // reset has the next request begin a new session.
 func (s *session) reset(err error) {
 	s.epoch, s.reads, s.gatherAt, s.renewAt = 0, nil, time.Time{}, time.Time{}
@@ -126,7 +134,7 @@ func (s *session) acknowledged(c *call, resp *kmsg.ShareAcknowledgeResponse) {
 	results := map[int32]error{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			results[p.Partition] = errorOf(p.ErrorCode, p.ErrorMessage)
+			results[p.Partition] = ackErrorOf(p.ErrorCode, p.ErrorMessage, p.UnknownTags)
 		}
 	}
 	for _, t := range c.answers {
@@ -163,7 +171,8 @@ func (s *session) fetched(c *call, resp *kmsg.ShareFetchResponse) {
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
 			p := &resp.Topics[i].Partitions[j]
-			results[p.Partition] = errorOf(p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage)
+			cause := queuewire.AckCause(&resp.UnknownTags, resp.Topics[i].TopicID, p.Partition)
+			results[p.Partition] = ackErrorOf(p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage, cause)
 			part := s.member.partition(p.Partition)
 			if part == nil {
 				continue // it was never assigned

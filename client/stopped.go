@@ -4,10 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
@@ -30,17 +27,12 @@ var (
 // stops maps incoming.stop to its error.
 var stops = [...]error{nil, ErrRanTooLong, ErrCancelled}
 
+// stopCauses has the cause that a broker reports for each of stops.
+var stopCauses = [len(stops)]queuewire.Cause{"", queuewire.Overran, queuewire.JobCancelled}
+
 // stopOf returns the index in stops for a broker's refusal.
 func stopOf(err error) uint32 {
-	if !errors.Is(err, kerr.InvalidRecordState) {
-		return 0
-	}
-	for i := uint32(1); int(i) < len(stops); i++ {
-		if strings.Contains(err.Error(), stops[i].Error()) {
-			return i
-		}
-	}
-	return 0
+	return uint32(max(0, slices.Index(stopCauses[:], queuewire.CauseOf(err))))
 }
 
 // stopped returns why a broker has stopped the message, or nil.

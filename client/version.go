@@ -15,7 +15,8 @@ import (
 var ErrBrokerTooOld = queuewire.ErrBrokerTooOld
 
 // checkVersion returns ErrBrokerTooOld, or the error of a request that got no response. Only a success is remembered,
-// so a client that outlives the upgrade of its brokers starts to work.
+// so a client that outlives the upgrade of its brokers starts to work. A success stays true, because no supported
+// release can be rolled back to one before 0.5.
 func (c *Client) checkVersion(ctx context.Context, to kmsg.Requestor) error {
 	if c.versionChecked.Load() {
 		return nil

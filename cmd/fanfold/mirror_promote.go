@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -121,7 +119,7 @@ func whatItLacks(p *mirror.Promoted) string {
 			units.Plural(p.Missing, "record"), units.FormatAge(*p.SeenAgo), lastComplete(p))
 	case p.Missing > 0:
 		return fmt.Sprintf("it lacks %s of the source. %s", units.Plural(p.Missing, "record"), lastComplete(p))
-	case slices.ContainsFunc(p.Notes, func(note string) bool { return strings.HasPrefix(note, mirror.OverruledPrefix) }):
+	case p.Overruled:
 		return "the source has no later offsets"
 	}
 	return "it ends at the same offsets as the source"

@@ -78,6 +78,33 @@ func TestMirrorReportsAQueueThatAnOldTargetWouldRefuse(t *testing.T) {
 	})
 }
 
+// The source is down during the promotion, so the pause must come from the stored export.
+func TestFailoverKeepsAPausedScheduleWithTheLastRelease(t *testing.T) {
+	longtest.FromCI(t, "it builds the last release")
+	for _, older := range []string{"source", "target", "promoting command"} {
+		t.Run(older, func(t *testing.T) {
+			t.Parallel()
+			roles := map[string]*server{"source": newServer(t), "target": newServer(t), "promoting command": newServer(t)}
+			roles[older] = newServerOf(t, proctest.LastRelease)
+			source := roles["source"]
+			target := roles["target"]
+			source.start()
+			target.start()
+			succeed(t, "", "queue", "create", "mail", "--partitions", "1", "--brokers", source.address)
+			succeed(t, "", "schedule", "create", "charge", "--topic", "mail", "--every", "1h", "--value", "v", "--brokers", source.address)
+			succeed(t, "", "schedule", "pause", "charge", "--brokers", source.address)
+			mirrorUntilTestEnds(t, source, target)
+			await(t, "the topics are in sync, and the export is stored", func() bool {
+				return strings.Count(fanfold(t, "", "mirror", "status", "--brokers", target.address).stdout, "in sync") == 2 &&
+					strings.Contains(fanfold(t, "", "export", "--source-of", "mail", "--brokers", target.address).stdout, "charge")
+			})
+			source.stop()
+			roles["promoting command"].succeedInOwnVersion("", "mirror", "promote", "*", "--force", "--brokers", target.address)
+			want(t, succeed(t, "", "schedule", "describe", "charge", "-o", "json", "--brokers", target.address), `"state": "paused"`)
+		})
+	}
+}
+
 func mirrorUntilTestEnds(t *testing.T, source, target *server) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)

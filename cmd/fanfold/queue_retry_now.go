@@ -75,7 +75,7 @@ func (a *app) retryNow(ctx context.Context, c *admin.Client, r *steps.RetryNow, 
 	if a.errTerminal {
 		fmt.Fprint(a.stderr, eraseLine)
 	}
-	if err != nil && strings.Contains(err.Error(), "there is no action") { // release 0.6 has no error code for this
+	if queuewire.CauseOf(err) == queuewire.Unsupported {
 		return errors.New("this broker cannot retry jobs in bulk (Fanfold 0.7 or later is required)")
 	}
 	if result == nil {

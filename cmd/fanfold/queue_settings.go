@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
@@ -91,7 +93,7 @@ func putFlag(configs map[string]string, s setting.Setting, value any) error {
 // explainInvalidFlag restates the broker's rejection of a config value in terms of the flag that
 // set the value. It returns other errors unchanged.
 func explainInvalidFlag(cmd *cobra.Command, err error) error {
-	if !strings.Contains(err.Error(), "Invalid value") {
+	if !errors.Is(admin.CodeOf(err), kerr.InvalidConfig) {
 		return err
 	}
 	changed := cmd.Flags().Changed

@@ -187,7 +187,7 @@ func (k remoteCluster) Change(ctx context.Context, q Queue, spans []jobs.Span, h
 	for i, p := range resp.Topics[0].Partitions {
 		each[i].Discarded = queuewire.Discarded(&p.UnknownTags)
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-			each[i].Err = jobs.Explained(ProtocolText(err, orEmpty(p.ErrorMessage)), err)
+			each[i].Err = jobs.Explained(ProtocolText(err, orEmpty(p.ErrorMessage)), queuewire.PartitionFailure(p.ErrorCode, p.ErrorMessage, &p.UnknownTags))
 		}
 	}
 	return each, nil

@@ -75,9 +75,9 @@ func explainFailure(q Queue, f *queuewire.Failure) error {
 		return withEnding(f, " with --from", jobs.WithParameter)
 	case errors.Is(f, kerr.GroupIDNotFound):
 		return noSuchQueue(q, f.Others)
-	case errors.Is(f, kerr.InvalidTopicException) && !strings.HasPrefix(f.Text, "topic "):
+	case errors.Is(f, kerr.InvalidTopicException) && !strings.HasPrefix(f.Text, "topic "): // only avoids naming the topic twice
 		return TopicError(q.Topic, f, f.Text)
-	case errors.Is(f, kerr.UnknownTopicOrPartition) && strings.HasSuffix(f.Text, "create it first"):
+	case f.Cause == queuewire.NoTopic:
 		return withEnding(f, " with: fanfold topic create", " first")
 	case f.Cause != "", errors.Is(f, kerr.InvalidRequest), errors.Is(f, kerr.PolicyViolation): // the code would add nothing
 		return hinted(f, hints[f.Cause][0], PlainHint(f.Cause))

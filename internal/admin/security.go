@@ -135,7 +135,8 @@ func (s Security) loginError(addresses string, err error) error {
 	switch {
 	case errors.Is(err, kerr.SaslAuthenticationFailed) && s.Tokens != nil:
 		return fmt.Errorf("%s does not accept the token; see the broker's log for the reason", addresses)
-	case errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(err.Error(), "too many sign-ins"): // the protocol has no code for it
+	// This only selects the advice. The protocol has no code for it, and franz-go does not expose the response's tagged fields.
+	case errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(err.Error(), "too many sign-ins"):
 		return fmt.Errorf("%s: authentication failed for %s: too many sign-ins have failed from this address; check the password, and try again in a few seconds", addresses, s.User)
 	case errors.Is(err, kerr.SaslAuthenticationFailed) && s.Password != strings.TrimSpace(s.Password):
 		return fmt.Errorf("%s: authentication failed for %s: wrong user or password; the password begins or ends with white space, so check that this is intended", addresses, s.User)

@@ -18,7 +18,7 @@ const maxTimeouts = 3
 // values that are not set here. A failed entry blocks only the entries that depend on it. An interrupted call can be
 // repeated. The local definitions whose entry IDs are in replace do not take precedence.
 func Adopt(ctx context.Context, c *admin.Client, d *Definitions, dryRun bool, replace ...string) (r Report, _ error) {
-	own, err := To(c).ask(ctx, FileCall{Export: true, Whole: true, Partial: true})
+	own, err := exportWithKinds(ctx, c, &FileCall{Export: true, Whole: true, Partial: true})
 	if err != nil {
 		return nil, fmt.Errorf("read the definitions of this cluster: %w", err)
 	}
@@ -28,7 +28,7 @@ func Adopt(ctx context.Context, c *admin.Client, d *Definitions, dryRun bool, re
 		a.own.replace[id] = true
 	}
 	for _, comment := range d.Comments {
-		if comment.Says(declared.IsPaused) {
+		if comment.Kind == declared.IsPaused {
 			a.paused[comment.Entry] = true
 		}
 	}
@@ -84,7 +84,7 @@ func (a *adoption) adopt(ctx context.Context, e declared.Entry, m declared.Mode)
 		if s, ok := t.(*declared.Schedule); ok {
 			continued.StartMillis = a.starts[s.Name]
 		}
-		if o, err := declare(ctx, a.client, t, continued); !isUnknownFieldError(err) {
+		if o, err := declare(ctx, a.client, t, continued); queuewire.CauseOf(err) != queuewire.Unsupported {
 			return o, err
 		}
 	case *declared.Subscription:

@@ -32,7 +32,7 @@ func indexLocal(export *FileAnswer) *localDefinitions {
 		own.groups[g.Name] = g.Configs
 	}
 	for _, comment := range export.Comments {
-		if comment.Says(declared.HasSecretPush) {
+		if comment.Kind == declared.HasSecretPush {
 			own.secretPush[comment.Entry] = true
 		}
 	}

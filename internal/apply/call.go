@@ -49,6 +49,8 @@ type FileCall struct {
 	ForMirror bool `json:"for_mirror,omitempty"`
 	// With Export, WithHistory requests FileAnswer.History.
 	WithHistory bool `json:"with_history,omitempty"`
+	// With Export, WithKinds requests the kinds of the comments.
+	WithKinds bool `json:"with_kinds,omitempty"`
 	// Lifetimes asks whether these topics exist, and whether they are temporary.
 	Lifetimes []string `json:"lifetimes,omitempty"`
 	// Covered names a topic, and requests the values that its configs would have without the policy that overrides

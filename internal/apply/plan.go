@@ -131,7 +131,7 @@ func (d Declarer) declareAfter(ctx context.Context, results map[declared.Ref]str
 	if o.Result == declared.Created {
 		o.Detail = cmp.Or(o.Detail, e.Remark)
 	}
-	for _, ref := range e.Needs {
+	for _, ref := range e.Needs { // the text only decides whether a similar name is suggested
 		if o.Result == declared.Failed && e.Line("") > 0 && results[ref] == "" && strings.Contains(o.Detail, "no "+ref.String()) {
 			o.Detail += suggestRef(ref, results)
 		}

@@ -2,10 +2,10 @@ package apply
 
 import (
 	"context"
-	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/files/declared"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // This file has what a mirror asks of its source.
@@ -37,15 +37,7 @@ type History struct {
 // Apache Kafka the error is admin.ErrNoFileCalls.
 func ExportDefinitions(ctx context.Context, c *admin.Client) (*Definitions, error) {
 	call := FileCall{Export: true, Whole: true, ForMirror: true, WithHistory: true}
-	a, err := To(c).ask(ctx, call)
-	if isUnknownFieldError(err) { // 0.6
-		call.WithHistory = false
-		a, err = To(c).ask(ctx, call)
-	}
-	if isUnknownFieldError(err) { // 0.5
-		call.ForMirror = false
-		a, err = To(c).ask(ctx, call)
-	}
+	a, err := exportWithKinds(ctx, c, &call)
 	if err != nil {
 		return nil, err
 	}
@@ -60,9 +52,21 @@ func ExportDefinitions(ctx context.Context, c *admin.Client) (*Definitions, erro
 	return d, nil
 }
 
-// isUnknownFieldError recognizes how an older node refuses a field that it does not know. That refusal has no code of its own.
-func isUnknownFieldError(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "json: unknown field")
+// exportWithKinds requests an export whose comments have their kinds. While an older node refuses the call, it
+// clears the call's fields, the newest first, and repeats it.
+func exportWithKinds(ctx context.Context, c *admin.Client, call *FileCall) (FileAnswer, error) {
+	call.WithKinds = true
+	a, err := To(c).ask(ctx, *call)
+	for _, field := range []*bool{&call.WithKinds, &call.WithHistory, &call.ForMirror} { // new in 0.8, 0.7 and 0.6
+		if *field && queuewire.CauseOf(err) == queuewire.Unsupported {
+			*field = false
+			a, err = To(c).ask(ctx, *call)
+		}
+	}
+	if !call.WithKinds {
+		declared.InferKinds(a.Comments)
+	}
+	return a, err
 }
 
 // Lifetimes describes topics according to the current metadata of a cluster.
@@ -83,7 +87,7 @@ type Lifetime struct {
 // LifetimesOf asks about some topics. A 0.5 cluster reports none of them.
 func LifetimesOf(ctx context.Context, c *admin.Client, topics []string) (Lifetimes, error) {
 	a, err := callFile(ctx, c, FileCall{Lifetimes: topics})
-	if isUnknownFieldError(err) {
+	if queuewire.CauseOf(err) == queuewire.Unsupported {
 		return Lifetimes{}, nil
 	}
 	return a.Lifetimes, err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/version"
 )
 
 // Feature is the name under which an UpdateFeatures request finalizes an upgrade. ApiVersions does not list it,
@@ -32,7 +33,8 @@ func ReleaseOf(level uint16) string {
 	return "the release with that level" // the cluster is newer than this program
 }
 
-// standInPrefix begins the version in a registration that was made for a node that is gone.
+// standInPrefix begins the version in a registration that was made for a node that is gone. It is stored
+// in the metadata, so it must not change.
 const standInPrefix = "gone, was "
 
 // StandIn returns the version under which other nodes register a node that is gone. The node's next own
@@ -40,7 +42,7 @@ const standInPrefix = "gone, was "
 func StandIn(lastVersion string) string { return standInPrefix + lastVersion }
 
 // IsStandIn reports whether a registered version is a result of StandIn.
-func IsStandIn(version string) bool { return strings.HasPrefix(version, standInPrefix) }
+func IsStandIn(registered string) bool { return strings.HasPrefix(registered, standInPrefix) }
 
 // holdKey is the key of the definition that stores a hold. Its value is the level that is held, so the hold ends by
 // itself when that level is left. Fanfold 0.5 stores and copies the definition, and otherwise ignores it.
@@ -75,6 +77,11 @@ func Of(image *cluster.Image) *State {
 		s.Nodes = append(s.Nodes, Node{ID: n.ID, Version: n.Version, MaxLevel: n.MaxFeatureLevel})
 	}
 	return s
+}
+
+// BrokerVersion returns what this node reports to every client that has authenticated.
+func BrokerVersion(image *cluster.Image) queuewire.BrokerVersion {
+	return queuewire.BrokerVersion{Number: version.Number, FeatureLevel: image.FeatureLevel()}
 }
 
 // IsHeld reports whether the cluster's current level is held.

@@ -28,6 +28,8 @@ const (
 	refusedExportInterval = time.Minute
 	// maxExportBytes limits an export before its compression.
 	maxExportBytes = 256 << 20
+	// commentKindsLevel is the target's feature level from which a stored export has the kinds of its comments.
+	commentKindsLevel = 15
 )
 
 // followDefinitions keeps the source's latest export stored in the target, until ctx ends.
@@ -151,18 +153,12 @@ func (c *cluster) storeExport(ctx context.Context, source string, d *apply.Defin
 	if err != nil {
 		return err
 	}
-	var packed bytes.Buffer
-	zip := gzip.NewWriter(&packed)
-	values := json.NewEncoder(zip)
-	err = values.Encode(d)
-	if err == nil && features.KeepsApplied {
-		err = values.Encode(d.History)
-	}
-	if err := errors.Join(err, zip.Close()); err != nil {
+	packed, err := packExport(d, features)
+	if err != nil {
 		return err
 	}
-	parts := slices.Collect(slices.Chunk(packed.Bytes(), mirrorwire.ExportPartBytes))
-	export := mirrorwire.Export{Cluster: source, Digest: fmt.Sprintf("%x", sha256.Sum256(packed.Bytes())), Parts: len(parts)}
+	parts := slices.Collect(slices.Chunk(packed, mirrorwire.ExportPartBytes))
+	export := mirrorwire.Export{Cluster: source, Digest: fmt.Sprintf("%x", sha256.Sum256(packed)), Parts: len(parts)}
 	store := func(number int, data []byte) error {
 		_, err := c.callExport(ctx, mirrorwire.Call{StoreExport: &mirrorwire.ExportPart{Export: export, Number: number, Data: data}, DryRun: dryRun})
 		return err
@@ -207,6 +203,25 @@ func (c *cluster) storedExport(ctx context.Context, source string) (_ *apply.Def
 	return d, export.SeenMillis, nil
 }
 
+// packExport returns the stored form of an export: up to three JSON values, compressed. Older programs refuse unknown
+// fields in the first value, so each later addition is a further value, which they do not read.
+func packExport(d *apply.Definitions, target *mirrorwire.Answer) ([]byte, error) {
+	first := *d
+	first.Comments = declared.WithoutKinds(d.Comments)
+	var packed bytes.Buffer
+	zip := gzip.NewWriter(&packed)
+	values := json.NewEncoder(zip)
+	err := values.Encode(first)
+	if err == nil && target.KeepsApplied {
+		err = values.Encode(d.History)
+	}
+	if err == nil && target.Broker.FeatureLevel >= commentKindsLevel {
+		err = values.Encode(d.Comments)
+	}
+	err = errors.Join(err, zip.Close())
+	return packed.Bytes(), err
+}
+
 func unpackExport(packed io.Reader) (*apply.Definitions, error) {
 	zip, err := gzip.NewReader(packed)
 	if err != nil {
@@ -221,7 +236,19 @@ func unpackExport(packed io.Reader) (*apply.Definitions, error) {
 	if err := values.Decode(&d.History); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	return d, declared.DecodeJSON(text, d)
+	if err := declared.DecodeJSON(text, d); err != nil {
+		return nil, err
+	}
+	var withKinds []declared.Comment
+	switch err := values.Decode(&withKinds); {
+	case errors.Is(err, io.EOF): // it was stored below commentKindsLevel, or by a mirror of 0.7 or older
+		declared.InferKinds(d.Comments)
+	case err != nil:
+		return nil, err
+	default:
+		d.Comments = withKinds
+	}
+	return d, nil
 }
 
 // StoredDefinitions returns the last export of the source of a topic that is a mirror, or was one.

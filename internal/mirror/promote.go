@@ -44,6 +44,8 @@ type Promoted struct {
 	// copy is not known to have caught up. SeenAgo and Behind, respectively, are then the mirror's age.
 	NeverSeen     bool `json:"source_never_seen,omitempty"`
 	NeverComplete bool `json:"never_complete,omitempty"`
+	// Overruled is true if Force has overruled a check. Notes says which.
+	Overruled bool `json:"-"`
 }
 
 // PromotedQueue is a queue that has moved with its topic.

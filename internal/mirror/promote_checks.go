@@ -23,9 +23,6 @@ const copyStallTimeout = 5 * time.Second
 // checksInParallel is how many partitions or topics are checked at a time.
 const checksInParallel = 16
 
-// OverruledPrefix begins the note of a check that Force has overruled.
-const OverruledPrefix = "in spite of this: "
-
 // checkSource returns an error if promoting the topics would lose data. With Force it adds a note instead. It also
 // copies the latest configs and offsets.
 func (p *promotion) checkSource(ctx context.Context) error {
@@ -126,7 +123,8 @@ func (p *promotion) failUnlessForced(names []string, err error) error {
 		return fmt.Errorf("%s: %w; nothing is promoted", SomeOf(names), err)
 	}
 	for _, name := range names {
-		p.results[name].Notes = append(p.results[name].Notes, OverruledPrefix+err.Error())
+		p.results[name].Notes = append(p.results[name].Notes, "in spite of this: "+err.Error())
+		p.results[name].Overruled = true
 	}
 	return nil
 }

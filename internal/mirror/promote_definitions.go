@@ -128,7 +128,7 @@ func (p *promotion) selectionOf(source string, names []string, all []mirrorwire.
 // first.
 func (p *promotion) adopt(ctx context.Context, d *apply.Definitions, s *selection, first string) error {
 	for _, comment := range d.Comments {
-		if comment.Says(declared.IsPaused) {
+		if comment.Kind == declared.IsPaused {
 			p.adopted.paused[comment.Entry] = true
 		}
 	}
@@ -222,7 +222,7 @@ func (p *promotion) recordAdopted(a *apply.Applied, queue admin.Queue, topic str
 // leftOutOf returns what an export could not include. Pauses are comments too, but a promotion applies them.
 func leftOutOf(d *apply.Definitions) (texts []string) {
 	for _, comment := range d.Comments {
-		if !comment.Says(declared.IsPaused) {
+		if comment.Kind != declared.IsPaused {
 			texts = append(texts, "in the source's export, "+comment.Text)
 		}
 	}

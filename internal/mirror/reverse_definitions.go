@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/fanfold/fanfold/internal/apply"
 	"github.com/fanfold/fanfold/internal/files/declared"
@@ -71,10 +70,8 @@ func (r *Reversal) addMissing(topic string, e declared.Entry) {
 // noteSecretSubscriptions reports the HTTP subscriptions that the source lacks, and that an export has only as comments.
 func (r *Reversal) noteSecretSubscriptions(scopes map[declared.Ref]bool, ours, theirs *apply.Definitions) {
 	for _, comment := range ours.Comments {
-		route, isSubscription := strings.CutPrefix(comment.Text, "subscription ")
-		topic, _, _ := strings.Cut(route, " -> ")
-		isSecret := isSubscription && comment.Says(declared.HasSecretURL)
-		if isSecret && scopes[snsScope(topic)] && !slices.Contains(theirs.Comments, comment) {
+		isSecret := comment.Kind == declared.HasSecretURL
+		if isSecret && scopes[snsScope(comment.SubscribedTopic())] && !slices.ContainsFunc(theirs.Comments, comment.SameAs) {
 			r.Notes = append(r.Notes, "this cannot be saved: "+comment.Text+"; the source lacks it, so subscribe the endpoint again")
 		}
 	}
@@ -86,7 +83,7 @@ func (r *Reversal) findMissing(s *selection, ours, theirs *apply.Definitions) {
 	// A comment stands for something that an export leaves out, such as a push URL with a secret.
 	leftOut := map[string][]declared.Comment{}
 	for _, comment := range ours.Comments {
-		if !comment.Says(declared.IsPaused) && !slices.Contains(theirs.Comments, comment) {
+		if comment.Kind != declared.IsPaused && !slices.ContainsFunc(theirs.Comments, comment.SameAs) {
 			leftOut[comment.Entry] = append(leftOut[comment.Entry], comment)
 		}
 	}

@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -110,18 +111,18 @@ func (h *health) roundDone(topics map[string]*topic, stuck []*flight) (failingSc
 	nothingPublished := h.published.Load() == h.mu.publishedAtTakeover
 	for _, t := range topics {
 		for _, s := range t.scans {
-			if s.sendFailure == "" {
+			if s.sendFailure == nil {
 				continue
 			}
 			failingScans++
 			if time.Since(s.since) <= notReadyAfter {
 				continue
 			}
-			if nothingPublished && strings.HasPrefix(s.sendFailure, permissionErrorPrefix) {
+			if nothingPublished && errors.Is(s.sendFailure, errMayNotWrite) {
 				h.mu.forbidden = true
 			}
 			if len(h.mu.topicProblems) < maxLoggedFailures {
-				h.mu.topicProblems = append(h.mu.topicProblems, "the rows of "+t.name+" wait: "+s.sendFailure)
+				h.mu.topicProblems = append(h.mu.topicProblems, "the rows of "+t.name+" wait: "+s.sendFailure.Error())
 			}
 		}
 	}

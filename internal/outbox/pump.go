@@ -179,7 +179,7 @@ func (p *pump) ready(t *topic) (partition int32, _ *scan) {
 	}
 	unprovenFull := p.unproven.flights >= maxFlights/2 || p.unproven.bytes >= maxBytes/2
 	for partition, s := range t.scans {
-		if s.cursor != atEnd && (s.sendFailure == "" || time.Now().After(s.retryAt)) && (!unprovenFull || !p.isUnproven(t, s)) {
+		if s.cursor != atEnd && (s.sendFailure == nil || time.Now().After(s.retryAt)) && (!unprovenFull || !p.isUnproven(t, s)) {
 			return partition, s
 		}
 	}
@@ -187,7 +187,7 @@ func (p *pump) ready(t *topic) (partition int32, _ *scan) {
 }
 
 func (p *pump) isUnproven(t *topic, s *scan) bool {
-	return s.sendFailure != "" || !p.relay.sender.knows(t.name)
+	return s.sendFailure != nil || !p.relay.sender.knows(t.name)
 }
 
 func (p *pump) anyReady() bool {
@@ -323,7 +323,7 @@ func (p *pump) next(ctx context.Context, conn *pgx.Conn, t *topic, partition int
 	t.mainFirst = partition != anyPartition
 	f := &flight{
 		topic: t.name, storage: p.seen.storage, scan: s, only: partition, isolated: slices.Collect(maps.Keys(t.isolated)), partitions: t.partitions,
-		cluster: p.holder.cluster, retry: s.sendFailure != "", unproven: p.isUnproven(t, s),
+		cluster: p.holder.cluster, retry: s.sendFailure != nil, unproven: p.isUnproven(t, s),
 	}
 	if err := p.selectRows(ctx, conn, t, f); err != nil {
 		return nil, err

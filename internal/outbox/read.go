@@ -141,7 +141,7 @@ func (p *pump) selectRows(ctx context.Context, conn *pgx.Conn, t *topic, f *flig
 	)
 	rows, _ := conn.Query(ctx, p.table.sql(nextRows), t.name, s.cursor, s.limit)
 	_, err := pgx.ForEachRow(rows, []any{&seq, &hash, &refused, &created, &size}, func() error {
-		full = full || len(f.rows) > 0 && (f.bytes+size > flightBytes || s.sendFailure != "")
+		full = full || len(f.rows) > 0 && (f.bytes+size > flightBytes || s.sendFailure != nil)
 		if full {
 			return nil
 		}

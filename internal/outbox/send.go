@@ -154,7 +154,7 @@ func (s *sender) send(ctx context.Context, f *flight) {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		f.sendFailure = fmt.Errorf("there is no topic %s; create it with: fanfold queue create %[1]s", f.topic)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		f.sendFailure = errors.New(permissionErrorPrefix + f.topic)
+		f.sendFailure = fmt.Errorf("%w %s", errMayNotWrite, f.topic)
 	default:
 		f.sendFailure = err
 	}
@@ -183,8 +183,8 @@ func (s *sender) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Co
 	}
 }
 
-// permissionErrorPrefix starts the error message for a topic that the relay may not write.
-const permissionErrorPrefix = "the relay's user needs permission to write topic "
+// errMayNotWrite is wrapped in the error for a topic that the relay may not write.
+var errMayNotWrite = errors.New("the relay's user needs permission to write topic")
 
 // knows reports whether a topic was found, and has not failed as a whole since.
 func (s *sender) knows(topic string) bool {

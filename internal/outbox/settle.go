@@ -74,21 +74,21 @@ const maxLoggedFailures = 20
 func (p *pump) recordSendResult(t *topic, s *scan, sendFailure error) {
 	log := p.relay.cfg.Logger
 	if sendFailure == nil {
-		if s.sendFailure != "" && (s != &t.main || len(t.isolated) == 0) {
+		if s.sendFailure != nil && (s != &t.main || len(t.isolated) == 0) {
 			log.Info("the rows of a topic no longer wait", "topic", t.name)
 		}
-		s.sendFailure = ""
+		s.sendFailure = nil
 		s.failures = 0
 		return
 	}
-	if s.sendFailure == "" {
+	if s.sendFailure == nil {
 		s.since = time.Now()
 		p.failingScans++
 	}
 	if s.failures%30 == 0 && p.failingScans <= maxLoggedFailures { // about once a minute
 		log.Warn("the rows of a topic wait, and the relay keeps trying", "topic", t.name, "cause", sendFailure)
 	}
-	s.sendFailure = sendFailure.Error()
+	s.sendFailure = sendFailure
 	// Back off further when many scans are failing, or their retries would take all the time.
 	s.retryAt = time.Now().Add(max(retries.Pause(s.failures), time.Duration(p.failingScans)*2*time.Millisecond))
 	s.failures++

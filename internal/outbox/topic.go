@@ -38,8 +38,8 @@ type scan struct {
 	// limit is the number of rows that the next query reads.
 	limit int
 
-	// sendFailure is the error message of the scan's last flight, or empty if it succeeded.
-	sendFailure string
+	// sendFailure is the error of the scan's last flight, or nil if it succeeded.
+	sendFailure error
 	since       time.Time
 	failures    int
 	retryAt     time.Time
@@ -83,7 +83,7 @@ func (t *topic) hasSkippedRows() bool { return len(t.holds)+len(t.isolated) > 0 
 // isolatePartition gives a failing partition a separate scan. It returns nil if the failure is too recent, or if the main
 // scan would have no partition left.
 func (t *topic) isolatePartition(partition int32, partitions int) *scan {
-	lasts := len(t.isolated) > 0 || t.main.sendFailure != "" && time.Since(t.main.since) >= isolateAfter
+	lasts := len(t.isolated) > 0 || t.main.sendFailure != nil && time.Since(t.main.since) >= isolateAfter
 	if !lasts || len(t.isolated)+1 >= partitions {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (t *topic) isolatePartition(partition int32, partitions int) *scan {
 func (t *topic) rejoin(all bool) {
 	for partition, s := range t.isolated {
 		// The main scan may have been rewound to a partition that still fails.
-		if all || s.cursor == atEnd || s.sendFailure == "" && s.cursor >= t.main.cursor {
+		if all || s.cursor == atEnd || s.sendFailure == nil && s.cursor >= t.main.cursor {
 			t.main.rewind(s.cursor)
 			delete(t.isolated, partition)
 		}

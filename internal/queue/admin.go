@@ -146,6 +146,14 @@ func refusal(a peercall.RedriveAnswer, err error) error {
 	if err == nil && len(a.Failure) > 0 {
 		_, err = peercall.Decode(a.Failure)
 	}
+	// Below peercall.CausesLevel the leader sends no cause, because a node may run Fanfold 0.7.
+	if e, ok := errors.AsType[*protocol.Error](err); ok {
+		older := queuewire.Fail(e.Code, "", "%s", e.Message)
+		older.InferCause()
+		if older.Cause == queuewire.Full {
+			return older
+		}
+	}
 	return err
 }
 
@@ -267,6 +275,9 @@ func (s *Service) answerRedrive(ctx context.Context, req peercall.RedriveRequest
 		return peercall.RedriveAnswer{Failure: peercall.Failure(lease.ErrNoQueue)}, err
 	}
 	err = p.BringBack(ctx, req.First, req.Last, units.Millis(req.DelayMillis))
+	if queuewire.CauseOf(err) != "" && s.node.Image().FeatureLevel() >= peercall.CausesLevel {
+		return peercall.RedriveAnswer{HighWatermark: r.HighWatermark(), Failure: peercall.FailureWithCause(err)}, nil
+	}
 	if err == nil && req.DelayMillis > 0 {
 		err = s.confirmRecords(ctx, p, peercall.SpanRequest{Key: req.Key, First: req.First, Last: req.Last})
 	}

@@ -17,7 +17,9 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/admin/inprocess"
 	"github.com/fanfold/fanfold/internal/auth/audit"
+	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/finding"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/gateway/amqp"
 	"github.com/fanfold/fanfold/internal/gateway/amqp/management"
@@ -209,7 +211,8 @@ func (s *Server) serve(cfg *Config) {
 func (s *Server) admitClients(cfg *Config, api http.Handler) {
 	close(s.admitted)
 	if s.Web != nil {
-		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI), s.Web.Closing()))
+		version := func() queuewire.BrokerVersion { return featurelevel.BrokerVersion(s.Node.Image()) }
+		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI), s.Web.Closing(), version))
 		s.Web.SetManagement(api)
 		if cfg.Profiler { // http.api.anonymous opens the queues, and not this
 			s.Web.SetProfiler(httpapi.NewProfiler(s.Queues, s.webAnonymous(cfg, false), s.Web.Closing()))

@@ -20,17 +20,69 @@ type Comment struct {
 	Part  string `json:"part"`            // the list of the file in which it stands
 	Entry string `json:"entry,omitempty"` // the ID of the entry that it is about; without one in the file, it stands above the list
 	Text  string `json:"text"`
+	// Kind is set if programs act on the comment. Programs up to 0.7 refuse the field.
+	Kind CommentKind `json:"kind,omitempty"`
 }
 
-// Mirrors act on these comments, also from older brokers and in stored exports, so their texts must not change.
+// CommentKind is a fact about an entry that a file cannot declare.
+type CommentKind string
+
+// The kinds. Their values are stored.
 const (
-	IsPaused      = "is paused, which a file cannot say"
-	HasSecretPush = "has a push that is left out, because " + HasSecretURL
-	HasSecretURL  = "its URL may have a secret"
+	IsPaused      CommentKind = "paused"      // a queue or a schedule is paused
+	HasSecretPush CommentKind = "secret_push" // a queue's push is left out, because its URL may have a secret
+	HasSecretURL  CommentKind = "secret_url"  // a subscription is left out for the same reason
 )
 
-// Says reports whether a comment is one of those above.
-func (c Comment) Says(text string) bool { return strings.HasSuffix(c.Text, text) }
+// kindTexts must not change, because mirrors up to 0.7 recognise the kinds by them, and so does InferKinds.
+var kindTexts = map[CommentKind]string{
+	IsPaused:      "is paused, which a file cannot say",
+	HasSecretPush: "has a push that is left out, because its URL may have a secret",
+	HasSecretURL:  "is left out, because its URL may have a secret",
+}
+
+// On returns the comment of this kind about a thing.
+func (k CommentKind) On(t Thing) Comment {
+	c := CommentOn(t, "%s", kindTexts[k])
+	c.Kind = k
+	return c
+}
+
+// InferKinds sets the kinds of comments from their texts. It is only for exports that have no kinds: those of
+// brokers up to 0.7, and those that were stored below feature level 15.
+func InferKinds(comments []Comment) {
+	for i := range comments {
+		// The text of HasSecretPush ends with that of HasSecretURL, so the order matters.
+		for _, kind := range []CommentKind{IsPaused, HasSecretPush, HasSecretURL} {
+			if strings.HasSuffix(comments[i].Text, kindTexts[kind]) {
+				comments[i].Kind = kind
+				break
+			}
+		}
+	}
+}
+
+// WithoutKinds returns a copy of comments that programs up to 0.7 accept.
+func WithoutKinds(comments []Comment) []Comment {
+	comments = slices.Clone(comments)
+	for i := range comments {
+		comments[i].Kind = ""
+	}
+	return comments
+}
+
+// SameAs reports whether two comments state the same fact, possibly in the words of different releases.
+func (c Comment) SameAs(other Comment) bool {
+	return c == other || c.Kind != "" && c.Kind == other.Kind && c.Entry == other.Entry
+}
+
+// SubscribedTopic returns the SNS topic of the subscription that a comment is about.
+func (c Comment) SubscribedTopic() string {
+	var ref Ref
+	_, _ = fmt.Sscanf(c.Entry, "%q %q %q", &ref.Kind, &ref.VirtualHost, &ref.Name) // see Entry.ID
+	topic, _, _ := strings.Cut(ref.Name, " -> ")
+	return topic
+}
 
 // CommentOn returns a comment that begins with the name of a thing.
 func CommentOn(t Thing, format string, args ...any) Comment {

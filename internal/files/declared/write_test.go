@@ -17,14 +17,29 @@ func written(t *testing.T, f *File, comments ...Comment) string {
 // The texts are those that releases 0.5 and 0.6 export. If a mirror missed one, a failover would
 // start a paused schedule, or drop a push. So never adapt this test to a new wording.
 func TestCommentsOfReleasedBrokersAreRecognized(t *testing.T) {
-	for released, constant := range map[string]string{
+	for released, kind := range map[string]CommentKind{
 		"schedule charge is paused, which a file cannot say":                         IsPaused,
 		"queue hooks has a push that is left out, because its URL may have a secret": HasSecretPush,
 		"subscription s is left out, because its URL may have a secret":              HasSecretURL,
+		"schedule charge repeats a header, and the file has only its last value":     "",
 	} {
-		if !(Comment{Text: released}).Says(constant) {
-			t.Errorf("%q is not recognized by %q", released, constant)
+		comments := []Comment{{Text: released}}
+		InferKinds(comments)
+		if comments[0].Kind != kind {
+			t.Errorf("%q has the kind %q, want %q", released, comments[0].Kind, kind)
 		}
+	}
+}
+
+func TestRewordedCommentStatesTheSameFact(t *testing.T) {
+	c := HasSecretURL.On(&Subscription{Topic: "news", URL: "http://localhost/hook"})
+	reworded := c
+	reworded.Text = "other words"
+	if !reworded.SameAs(c) || reworded.SubscribedTopic() != "news" {
+		t.Errorf("%+v is about topic %q", reworded, reworded.SubscribedTopic())
+	}
+	if other := HasSecretURL.On(&Subscription{Topic: "news", URL: "http://localhost/other"}); other.SameAs(c) {
+		t.Errorf("%+v is the same as %+v", other, c)
 	}
 }
 

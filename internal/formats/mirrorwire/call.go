@@ -134,6 +134,9 @@ type Answer struct {
 	// KeepsApplied says that the cluster has reached AppliedLevel.
 	KeepsApplied bool      `json:"keeps_applied,omitempty"`
 	Applied      []Applied `json:"applied,omitempty"`
+
+	// Broker is filled in by Ask, from the response's own tagged field.
+	Broker queuewire.BrokerVersion `json:"-"`
 }
 
 // Mirror is a topic with its state, or why a call has failed for it.
@@ -157,10 +160,11 @@ func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if text = queuewire.TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, tagCall); text == nil {
+	tags := &resp.(*kmsg.DescribeClusterResponse).UnknownTags
+	if text = queuewire.TagValue(tags, tagCall); text == nil {
 		return nil, ErrNotServed
 	}
-	var a Answer
+	a := Answer{Broker: queuewire.BrokerVersionOf(tags)}
 	if err := json.Unmarshal(text, &a); err != nil {
 		return nil, fmt.Errorf("read the response about mirrors: %w", err)
 	}

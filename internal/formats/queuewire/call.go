@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -136,16 +135,16 @@ func (c Call) Ask(ctx context.Context, to kmsg.Requestor) (*Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := kbin.Reader{Src: TagValue(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, tagCall)}
-	var a *Answer
+	return c.answerIn(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+}
+
+func (c Call) answerIn(response *kmsg.Tags) (a *Answer, err error) {
+	r := kbin.Reader{Src: TagValue(response, tagCall)}
 	if r.Src != nil {
 		err = json.Unmarshal(r.CompactBytes(), &a)
 	}
-	if a != nil && a.Failure != nil && strings.Contains(a.Failure.Text, `unknown field "retry_for_ms"`) {
-		a.Failure.Text = NoRetryFor
-	}
-	if a != nil && a.Failure != nil && c.Job != nil && c.Job.Action == WaitForJob && strings.Contains(a.Failure.Text, "unknown field") {
-		a.Failure.Text = "waiting for a job needs Fanfold 0.7 or later; upgrade the brokers"
+	if a != nil && a.Failure != nil && !BrokerVersionOf(response).Reported() {
+		c.adaptOlderFailure(a.Failure)
 	}
 	return a, err
 }

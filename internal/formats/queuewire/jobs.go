@@ -73,5 +73,6 @@ type ChangedJobs struct {
 	Next *JobsCursor `json:"next,omitempty"` // nil: the change is complete
 }
 
-// NoRoomText begins the refusal of a queue that would drop its oldest job for one that is brought back. Kafka's answer has no cause.
+// NoRoomText begins the refusal of a queue that would drop its oldest job for one that is brought back.
+// It must not change, because programs up to 0.7 ignore the cause Full and look for it.
 const NoRoomText = "the queue is full, and would drop a waiting job"

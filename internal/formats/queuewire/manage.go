@@ -223,6 +223,11 @@ const (
 	NoHolder       Cause = "no_holder"        // no queue notes which dead letters of a topic are finished
 	Full           Cause = "full"             // a queue has no room for the jobs of a redrive
 	SeveralHolders Cause = "several_holders"  // the call must say from which topic to take dead letters
+	NoTopic        Cause = "no_topic"         // the topic does not exist
+	Overran        Cause = "ran_too_long"     // the delivery exceeded the queue's maximum running time
+	JobCancelled   Cause = "cancelled"        // the job was cancelled while the member held it
+	NoRenewal      Cause = "no_renewal"       // the member still holds the job, but the group does not allow renewals
+	Unsupported    Cause = "unsupported"      // the broker is too old for the call; the client determines this
 )
 
 // ParsePosition reads a position as people write it.

@@ -11,8 +11,8 @@ import (
 // delivery. Like AcceptIn it is a new type, so that Apache Kafka, which would count the delivery, refuses it.
 const Snooze int8 = 101
 
-// Why a running job was stopped. The error INVALID_RECORD_STATE has these texts, and clients look for them, so they
-// must not change. RanTooLong is also the reason of the failed delivery.
+// Why a running job was stopped. The error INVALID_RECORD_STATE has these texts. They must not change, because clients
+// up to 0.7 ignore the Cause and look for them. RanTooLong is also the stored reason of the failed delivery.
 const (
 	RanTooLong   = "the job ran for longer than the queue's longest running time"
 	WasCancelled = "the job was cancelled"

@@ -6,11 +6,41 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// tagBrokerVersion is a tag of every DescribeCluster response: the feature level (uint16) and the version (string).
+// It is below backupwire.TagBatches, which must be the last field of its response.
+const tagBrokerVersion = 10002
+
+// BrokerVersion says what a broker supports. It describes only the response that carries it, so do not cache it:
+// the next request may reach another broker, or the same one after an upgrade or a rollback.
+type BrokerVersion struct {
+	// Number is the broker's release, in the form MAJOR.MINOR.PATCH.
+	Number string
+	// FeatureLevel is the cluster's level, as far as that broker knows.
+	FeatureLevel uint16
+}
+
+// Reported is false for Fanfold 0.7 and older, and for Apache Kafka.
+func (v BrokerVersion) Reported() bool { return v.Number != "" }
+
+// Set adds the version to a response.
+func (v BrokerVersion) Set(response *kmsg.Tags) {
+	response.Set(tagBrokerVersion, kbin.AppendCompactString(kbin.AppendUint16(nil, v.FeatureLevel), v.Number))
+}
+
+// BrokerVersionOf returns the version in a response, or the zero value. It ignores bytes that a later release appends.
+func BrokerVersionOf(response *kmsg.Tags) BrokerVersion {
+	r := kbin.Reader{Src: TagValue(response, tagBrokerVersion)}
+	v := BrokerVersion{FeatureLevel: r.Uint16(), Number: r.CompactString()}
+	if !r.Ok() {
+		return BrokerVersion{}
+	}
+	return v
+}
 
 // ErrBrokerTooOld is the error of CheckBrokerVersion.
 var ErrBrokerTooOld = errors.New("this broker is older than Fanfold 0.5 and must be upgraded; until then, use a client of its own release; see docs/operation/upgrades.md")
@@ -19,9 +49,9 @@ var ErrBrokerTooOld = errors.New("this broker is older than Fanfold 0.5 and must
 // the audit log. Fanfold 0.4 refuses it because it does not know the field, and later versions because the call is empty.
 const versionProbe = `{"peek":null}`
 
-// CheckBrokerVersion returns ErrBrokerTooOld if a broker is Fanfold 0.4 or earlier. These versions do not report their
-// number, so they are recognised by responses that no other broker gives. In doubt the result is nil. Any other error
-// means that no broker has responded to DescribeCluster.
+// CheckBrokerVersion returns ErrBrokerTooOld if a broker is Fanfold 0.4 or earlier. Brokers before 0.8 do not report
+// their version, so these are recognised by responses that no other broker gives. In doubt the result is nil. Any other
+// error means that no broker has responded to DescribeCluster.
 //
 // With a supported Fanfold broker it takes one request, and with Apache Kafka two.
 func CheckBrokerVersion(ctx context.Context, to kmsg.Requestor) error {
@@ -32,8 +62,8 @@ func CheckBrokerVersion(ctx context.Context, to kmsg.Requestor) error {
 	if err != nil {
 		return err
 	}
-	if answer := TagValue(&resp.UnknownTags, tagCall); answer != nil {
-		if strings.Contains(string(answer), "json: unknown field") {
+	if a, _ := (Call{}).answerIn(&resp.UnknownTags); a != nil {
+		if a.Failure != nil && a.Failure.Cause == Unsupported {
 			return ErrBrokerTooOld
 		}
 		return nil

@@ -23,7 +23,8 @@ var (
 // the fields of the HTTP API. It replaces config keys and the flags of `queue create`, and gives values their units.
 // name returns the caller's name for a setting, or "" to leave that setting as it is.
 //
-// Reword works on text because nothing else about an error crosses Kafka's protocol.
+// Reword works on text because nothing else about an error crosses Kafka's protocol. No decision depends on it:
+// what it does not recognise stays as the broker wrote it.
 func Reword(text string, name func(Setting) string) string {
 	text = replace(text, invalidValue, func(match []string) string {
 		s, known := byConfig[match[2]]

@@ -59,6 +59,9 @@ func (s *Service) export(ctx context.Context, c queueapi.Caller, call *apply.Fil
 	if len(x.lacks) > 0 && !call.Partial {
 		return none, fmt.Errorf("a partial export could be mistaken for a complete one, so an export needs %s", x.lacks[0])
 	}
+	if !call.WithKinds {
+		x.Comments = declared.WithoutKinds(x.Comments)
+	}
 	if !call.Whole {
 		x.forOlderClient()
 	}
@@ -167,7 +170,7 @@ func (x *exporting) schedules() error {
 			continue
 		}
 		if x.addIfComplete(out) && s.Paused {
-			x.comment(out, declared.IsPaused)
+			x.Comments = append(x.Comments, declared.IsPaused.On(out))
 		}
 		if x.History.IntervalStarts != nil && s.Every != "" {
 			x.History.IntervalStarts[s.Name] = s.StartMillis

@@ -142,7 +142,7 @@ func (x *exporting) queue(e queueapi.Entry, ofGateway declared.Texts) *declared.
 		delete(set, setting.Name)
 	}
 	if setting.Of(setting.Paused).On(own) {
-		x.comment(q, declared.IsPaused)
+		x.Comments = append(x.Comments, declared.IsPaused.On(q))
 	}
 	delete(set, setting.Paused)
 	if set[setting.MaxJobs] != "" { // its field sets both
@@ -155,7 +155,7 @@ func (x *exporting) queue(e queueapi.Entry, ofGateway declared.Texts) *declared.
 	}
 	switch push := x.Queues.Definitions().PushTarget(e.Key()); {
 	case push.URL != declared.PublicURL(push.URL):
-		x.comment(q, declared.HasSecretPush)
+		x.Comments = append(x.Comments, declared.HasSecretPush.On(q))
 	case x.staysStopped(queueapi.PushKey(e.Key())):
 		x.comment(q, "has a push that is left out, because its owner is deleted or lacks a permission")
 	case push.URL != "":

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"net/netip"
+	"strconv"
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/gateway"
@@ -16,6 +17,19 @@ const listenerName = "HTTP"
 // anonymous user. The error is a *queueapi.Error.
 func Login(r *http.Request, queues *queueapi.Service, anonymous gateway.Anonymous) (queueapi.Caller, error) {
 	return login(r, queues, anonymous, false)
+}
+
+// login is Login for the API's own requests. It adds the broker's version and the cluster's feature level to the
+// response, so that a client behind a load balancer knows them for the very node that responded. A caller that is
+// not admitted gets neither, because the version would tell a scanner which vulnerabilities to try.
+func (a *api) login(w http.ResponseWriter, r *http.Request) (queueapi.Caller, error) {
+	caller, err := Login(r, a.queues, a.anonymous)
+	if err == nil {
+		v := a.version()
+		w.Header().Set("Fanfold-Version", v.Number)
+		w.Header().Set("Fanfold-Feature-Level", strconv.Itoa(int(v.FeatureLevel)))
+	}
+	return caller, err
 }
 
 // LoginLikeAMQP is Login for RabbitMQ's tools, which always send a password. See Caller.LoginOptional.

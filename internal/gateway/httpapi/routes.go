@@ -83,11 +83,12 @@ type api struct {
 	admin     *inprocess.Service
 	anonymous gateway.Anonymous
 	closing   <-chan struct{}
+	version   func() queuewire.BrokerVersion
 }
 
 // New returns the handler of the API. When closing is closed, takes stop waiting for jobs.
-func New(queues *queueapi.Service, admin *inprocess.Service, anonymous gateway.Anonymous, closing <-chan struct{}) http.Handler {
-	a := &api{queues: queues, admin: admin, anonymous: anonymous, closing: closing}
+func New(queues *queueapi.Service, admin *inprocess.Service, anonymous gateway.Anonymous, closing <-chan struct{}, version func() queuewire.BrokerVersion) http.Handler {
+	a := &api{queues: queues, admin: admin, anonymous: anonymous, closing: closing, version: version}
 	mux, methods := http.NewServeMux(), map[string][]string{}
 	for i := range routes {
 		r := &routes[i]
@@ -100,23 +101,25 @@ func New(queues *queueapi.Service, admin *inprocess.Service, anonymous gateway.A
 		if pattern == "/v1/queues/{name}/messages" {
 			detail += "; to publish, POST to /v1/topics/NAME/messages"
 		}
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = a.login(w, r) // only for the version headers
 			w.Header().Set("Allow", allow)
 			p := problem{Status: http.StatusMethodNotAllowed, Code: queueapi.Invalid, Detail: detail}
 			p.send(w)
 		})
 	}
-	mux.HandleFunc("/", noSuchPath)
+	mux.HandleFunc("/", a.noSuchPath)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := r.URL.EscapedPath(); p != path.Clean(p) { // the mux would redirect it, perhaps to another route
-			noSuchPath(w, r)
+			a.noSuchPath(w, r)
 			return
 		}
 		mux.ServeHTTP(w, r)
 	})
 }
 
-func noSuchPath(w http.ResponseWriter, _ *http.Request) {
+func (a *api) noSuchPath(w http.ResponseWriter, r *http.Request) {
+	_, _ = a.login(w, r) // only for the version headers, which show a newer client why the route is missing
 	problemOf(refuse(queueapi.NotFound, "there is no such path; /v1/openapi.json lists all")).send(w)
 }
 
@@ -129,7 +132,7 @@ func (a *api) handler(to *route) http.HandlerFunc {
 		defer r.decoded.Release()
 		defer func() { r.room.Release() }()
 		var err error
-		r.caller, err = Login(from, a.queues, a.anonymous)
+		r.caller, err = a.login(w, from)
 		if err == nil {
 			gateway.Admitted(from)
 			err = r.parseQuery(to.query)

@@ -43,7 +43,7 @@ func Export(queues *queueapi.Service, l aws.Local, salts map[string]string, add 
 			case salts != nil && (s.State == pending || queues.Stopped(defs, s.key) != nil):
 				comments = append(comments, declared.CommentOn(out, "is left out, because it is not confirmed, or its owner is deleted or lacks a permission"))
 			case s.isHTTP() && out.URL != s.Endpoint:
-				comments = append(comments, declared.CommentOn(out, "is left out, because "+declared.HasSecretURL))
+				comments = append(comments, declared.HasSecretURL.On(out))
 			case !s.isHTTP() && !defs.Queue(sqs.QueueOf(queue)).Works():
 				comments = append(comments, declared.CommentOn(out, "is left out, because the file has no queue %s", queue))
 			default:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -155,7 +154,7 @@ func (d *redriveRun) requeue(ctx context.Context, letters []Letter) (back, gone 
 			}
 		case errors.Is(f, kerr.OffsetOutOfRange):
 			lost = append(lost, l)
-		case d.limit != nil && errors.Is(f, kerr.PolicyViolation) && strings.Contains(f.Error(), queuewire.NoRoomText):
+		case d.limit != nil && queuewire.CauseOf(f) == queuewire.Full:
 			err = cmp.Or(err, steps.NoRoom("the other dead letters stay"))
 		default:
 			err = cmp.Or(err, f)

@@ -118,5 +118,5 @@ func ErrorOf(err error, otherwise Kind) *Error {
 	default:
 		kind = otherwise
 	}
-	return &Error{Kind: kind, Text: text, Code: code}
+	return &Error{Kind: kind, Text: text, Code: code, Cause: queuewire.CauseOf(err)}
 }

@@ -136,7 +136,7 @@ func (v *callerView) topic(ctx context.Context, name string, configs bool) (*clu
 	}
 	t, err := v.s.queues.Topic(ctx, name)
 	if err == nil && t == nil {
-		return nil, refusal(kerr.UnknownTopicOrPartition, "", "topic %q does not exist; create it first", name)
+		return nil, refusal(kerr.UnknownTopicOrPartition, queuewire.NoTopic, "topic %q does not exist; create it first", name)
 	}
 	return t, err
 }

@@ -76,7 +76,7 @@ func jobsError(err error, otherwise Kind) error {
 	}
 	e := ErrorOf(err, otherwise)
 	if f, ok := errors.AsType[*queuewire.Failure](err); ok {
-		e.Cause, e.Others = f.Cause, f.Others
+		e.Others = f.Others
 	}
 	if errors.As(err, new(*jobs.UndecodableError)) {
 		e.Kind, e.Code = Conflict, nil

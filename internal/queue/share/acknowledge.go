@@ -43,6 +43,8 @@ const None time.Duration = -1
 type Error struct {
 	Kind ErrorKind
 	Text string
+	// Cause may be empty.
+	Cause queuewire.Cause
 }
 
 // ErrorKind tells a malformed acknowledgement from one that came too late.
@@ -58,7 +60,7 @@ const (
 func (e *Error) Error() string { return e.Text }
 
 func invalid(format string, args ...any) *Error {
-	return &Error{InvalidRequest, fmt.Sprintf(format, args...)}
+	return &Error{Kind: InvalidRequest, Text: fmt.Sprintf(format, args...)}
 }
 
 // Acknowledge applies a member's acknowledgements: all of them, or none if there is an error. If
@@ -167,7 +169,7 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 		case n != 1 && int64(n) != a.Last-a.First+1:
 			return invalid("%d records from offset %d on have %d acknowledgement types: give one for all, or one for each", a.Last-a.First+1, a.First, n)
 		case a.Last >= p.end: // the previous leader may have delivered it
-			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is not acquired by this member: deliveries end before %d", a.Last, p.end)}
+			return &Error{Kind: InvalidRecordState, Text: fmt.Sprintf("offset %d is not acquired by this member: deliveries end before %d", a.Last, p.end)}
 		}
 		for _, t := range a.Verdicts {
 			if !t.isKnown() {
@@ -181,18 +183,18 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 	}
 	for _, a := range acks {
 		if p.cfg.NoRenewal && slices.ContainsFunc(a.Verdicts, needsRenewal) {
-			return &Error{InvalidRecordState, "the group does not let its members extend locks (share.renew.acknowledge.enable)"}
+			return &Error{Kind: InvalidRecordState, Cause: queuewire.NoRenewal, Text: "the group does not let its members extend locks (share.renew.acknowledge.enable)"}
 		}
 		in := a.Options.Transaction
 		// Kafka ignores acknowledgements of finished records. Two cases need an error: a
 		// transaction must not publish a job's results twice, and a member that renews its lock
 		// must learn that it has lost the record.
 		if a.First < p.start && (in.ID != "" || slices.ContainsFunc(a.Verdicts[:a.index(min(a.Last, p.start-1))+1], Verdict.Extends)) {
-			return &Error{InvalidRecordState, fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
+			return &Error{Kind: InvalidRecordState, Text: fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
 		}
 		for r := range overlapping(p.runs.at, max(a.First, p.start), a.Last) {
 			if r.status != Acquired || r.owner.holder != (holder{member: member}) && (in.ID == "" || r.owner.in != in) {
-				return &Error{InvalidRecordState, fmt.Sprintf(
+				return &Error{Kind: InvalidRecordState, Text: fmt.Sprintf(
 					"offset %d is not acquired by this member: its lock ran out, or it was acknowledged before", max(a.First, r.first))}
 			}
 		}

@@ -102,6 +102,7 @@ const (
 	maxShutdownKills = 20
 )
 
+// interruptedPrefix marks a stored reason as the broker's own. The state has no field for that, so it must not change.
 const interruptedPrefix = "its workers have stopped "
 
 func interruptedText(count int8) string {
@@ -116,7 +117,8 @@ func (r *run) lastError() string {
 	return r.reason
 }
 
-// The error messages of OutcomeWorkerLost.
+// The error messages of OutcomeWorkerLost. In a stored history, only lockExpiredText distinguishes an expired lock
+// during a shutdown from an interruption that the worker reported, so it must not change.
 const (
 	lockExpiredText  = "the worker did not answer before its lock expired"
 	SessionEndedText = "the worker did not answer before its connection or session ended"

@@ -28,11 +28,12 @@ func (s Stop) Refuses(v Verdict) bool {
 	return s != 0 && (v.Extends() || v == AckIn) || s == Overran && (v == Ack || v.snoozes())
 }
 
-func (s Stop) text() string {
+// refusal returns the error for an acknowledgement that the stop refuses.
+func (s Stop) refusal(offset int64) *Error {
 	if s == Cancelled {
-		return queuewire.WasCancelled
+		return &Error{Kind: Stopped, Cause: queuewire.JobCancelled, Text: fmt.Sprintf("offset %d: %s", offset, queuewire.WasCancelled)}
 	}
-	return queuewire.RanTooLong
+	return &Error{Kind: Stopped, Cause: queuewire.Overran, Text: fmt.Sprintf("offset %d: %s", offset, queuewire.RanTooLong)}
 }
 
 // notBegun is the value of Batch.Ran until the member reports that it has started the records.
@@ -152,7 +153,7 @@ func (p *Partition) checkStops(acks []Acknowledgement) *Error {
 		for first, last := range a.sameType() {
 			for r := range overlapping(p.runs.at, max(first, p.start), last) {
 				if r.stop.Refuses(a.Verdicts[a.index(first)]) {
-					return &Error{Stopped, fmt.Sprintf("offset %d: %s", max(first, r.first), r.stop.text())}
+					return r.stop.refusal(max(first, r.first))
 				}
 			}
 		}

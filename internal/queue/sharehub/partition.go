@@ -409,7 +409,7 @@ func (p *Partition) acknowledge(a acknowledgement) {
 		}
 	case refused.Kind == share.Stopped:
 		defer p.resetPace(now, a.member)
-		stopped := protocol.Errorf(kerr.InvalidRecordState, "%s", refused.Text)
+		stopped := queuewire.Fail(kerr.InvalidRecordState, refused.Cause, "%s", refused.Text)
 		if !a.anyway || p.mu.share.AcknowledgeAnyway(a.acks, func(err error) { a.done(cmp.Or(err, error(stopped))) }) {
 			p.answer([]any{a.done}, stopped)
 		}
@@ -419,7 +419,7 @@ func (p *Partition) acknowledge(a acknowledgement) {
 		}
 	case refused.Kind == share.InvalidRecordState:
 		p.resetPace(now, a.member)
-		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRecordState, "%s", refused.Text))
+		p.answer([]any{a.done}, queuewire.Fail(kerr.InvalidRecordState, refused.Cause, "%s", refused.Text))
 	default:
 		p.answer([]any{a.done}, protocol.Errorf(kerr.InvalidRequest, "%s", refused.Text))
 	}

@@ -198,7 +198,7 @@ func (p *Partition) BringBack(ctx context.Context, first, last int64, hold time.
 		}
 		if hold > 0 && p.mu.config.Length.DropOldest && p.jobState(first, ownDelay{}).State == queuewire.Finished {
 			if why := p.whyFull(last - first + 1); why != "" {
-				refused = protocol.Errorf(kerr.PolicyViolation, "%s: %s", queuewire.NoRoomText, why)
+				refused = queuewire.Fail(kerr.PolicyViolation, queuewire.Full, "%s: %s", queuewire.NoRoomText, why)
 				return true
 			}
 		}

@@ -68,8 +68,7 @@ func (s *Server) listenGateway(ctx context.Context, cfg *Config, name string, se
 
 // serveGateways starts the protocols whose ports are open. All ports beside Kafka's share the files
 // that the broker leaves them.
-func (s *Server) serveGateways(cfg *Config) {
-	health := node.HealthOf(s.Node)
+func (s *Server) serveGateways(cfg *Config, health *node.Health) {
 	health.OnOutage(s.disconnectClients)
 	room := s.Broker.ShareFiles(s.otherConnections)
 	roomFor := func(own func() int) func() int {

@@ -177,18 +177,18 @@ func (s *Server) serve(cfg *Config) {
 	s.run(s.Broker.WatchCertificates)
 	s.assembleQueues()
 	s.pusher = push.New(s.Queues, &outbound.Client{Hosts: s.pushHosts, Dial: cfg.PushDial, WholeAnswer: true}, s.log, cfg.Broker.Registerer)
+	var served node.Core = s.Node
 	if cfg.Wrap != nil {
-		s.Broker.Serve(cfg.Wrap(s))
-	} else {
-		s.Broker.Serve(s.Node)
+		served = cfg.Wrap(s)
 	}
+	s.Broker.Serve(served)
 	s.Exchanges = amqp.New(s.Queues, cfg.Node.Version, s.log)
 	s.run(s.pusher.Run)
 	s.Node.Findings().Add(finding.Source{Name: finding.Push, Shared: true, Check: s.pusher.Findings})
 	for _, source := range s.certificates {
 		s.Node.Findings().Extend(source)
 	}
-	s.serveGateways(cfg)
+	s.serveGateways(cfg, node.HealthOf(served))
 	if cfg.Console.Enabled && (s.Web != nil || s.PeerAddr != nil) { // the console of another node shows them too
 		s.Broker.Queues(queue.Internal{}).Adviser.KeepHour()
 	}

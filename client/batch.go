@@ -25,6 +25,8 @@ func AllFailed(batch []*Message, err error) Failed {
 // they come again. Nil means that all are done.
 type BatchHandler func(ctx context.Context, batch []*Message) Failed
 
+var errBatchMiddleware = errors.New("subscribe: Options.Middleware wraps handlers of single messages; wrap the BatchHandler yourself")
+
 // SubscribeBatch is like [Client.Subscribe] for a handler that works on several messages together.
 //
 // A message that has failed is handed over alone. So if one bad message makes its whole batch
@@ -38,7 +40,7 @@ func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler Batch
 		return fmt.Errorf("subscribe: %w", err)
 	}
 	if len(o.Middleware) > 0 {
-		return errors.New("subscribe: Options.Middleware wraps handlers of single messages; wrap the BatchHandler yourself")
+		return errBatchMiddleware
 	}
 	m, err := c.newMember(queue, &o, o.Concurrency*o.BatchSize)
 	if err != nil {

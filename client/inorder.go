@@ -7,35 +7,76 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// SubscribeInOrder calls handler for each message of a topic, those of a partition one after the
-// other. So messages with the same key are handled in their order. It is a member of a consumer
-// group: the members share the partitions, and [Options.Concurrency] limits how many partitions
-// this one works on at a time.
+// SubscribeInOrder reads a topic as a member of a consumer group. It calls handler for one message of a partition at a
+// time, so messages with the same key are handled in order. The group's members share the partitions, and
+// [Options.Concurrency] limits how many partitions this member works on at once.
 //
-// A message whose handler fails is tried again here, and the rest of its partition waits. One that
-// is rejected is logged and left out: consumer groups have no dead letters. Otherwise it is like
-// [Client.Subscribe]. A new group begins with the oldest message. A topic that is missing is an
-// error after ten seconds.
+// If the handler fails, the message is retried, and the rest of its partition waits. A rejected message is copied to
+// [Options.DeadLetterTopic], or logged and skipped if there is none. In other respects it is like [Client.Subscribe].
+// A topic that is missing is an error after ten seconds.
 func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Handler, options Options) error {
-	o, err := options.withDefaults(topic)
+	o, err := options.forStream(topic)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
 	}
-	if o.RequireQueue {
-		return errors.New("subscribe: Options.RequireQueue is for queues, and SubscribeInOrder joins a consumer group")
+	o.BatchSize = 1
+	handler = o.wrap(handler)
+	return c.subscribeInOrder(ctx, topic, &o, func(ctx context.Context, batch []*Message) { c.handle(ctx, batch[0], handler, &o) })
+}
+
+// SubscribeBatchInOrder is like [Client.SubscribeInOrder], but passes up to [Options.BatchSize] consecutive messages of
+// one partition to the handler. The messages that it reports as failed are retried one at a time, in order, before the
+// partition's next batch.
+func (c *Client) SubscribeBatchInOrder(ctx context.Context, topic string, handler BatchHandler, options Options) error {
+	o, err := options.forStream(topic)
+	if err != nil {
+		return fmt.Errorf("subscribe: %w", err)
+	}
+	if len(o.Middleware) > 0 {
+		return errBatchMiddleware
+	}
+	// The handler gets its own slice, because it may sort the batch.
+	return c.subscribeInOrder(ctx, topic, &o, func(ctx context.Context, batch []*Message) { c.handleBatch(ctx, slices.Clone(batch), handler, &o) })
+}
+
+// forStream validates the options of a consumer group, and fills in the defaults.
+func (o Options) forStream(topic string) (Options, error) {
+	switch {
+	case o.RequireQueue:
+		return o, errors.New("Options.RequireQueue is for queues, and SubscribeInOrder joins a consumer group")
+	case o.Start < 0 || o.Start > StartNow:
+		return o, errors.New("Options.Start must be StartOldest or StartNow")
+	case o.Start != 0 && !o.StartAt.IsZero():
+		return o, errors.New("set only one of Options.Start and Options.StartAt")
+	case o.DeadLetterTopic != "" && o.DeadLetterTopic == topic:
+		return o, errors.New("Options.DeadLetterTopic must differ from the topic that is read")
 	}
 	if o.Backoff == nil {
 		o.Backoff = growing
 	}
-	handler = o.wrap(handler)
+	return o.withDefaults(topic)
+}
+
+// laneHandler runs the program's handler for some messages of a partition, and gives each of them a verdict.
+type laneHandler func(ctx context.Context, batch []*Message)
+
+func (c *Client) subscribeInOrder(ctx context.Context, topic string, o *Options, handler laneHandler) error {
+	if err := c.prepareGroup(ctx, topic, o); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return fmt.Errorf("subscribe to %s: %w", topic, err)
+	}
 	for {
 		if err := c.readInOrder(ctx, topic, handler, o); !errors.Is(err, errMadeAgain) {
 			return err
@@ -46,15 +87,15 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 // errMadeAgain ends a reader whose topic was deleted and made again: franz-go does not follow.
 var errMadeAgain = errors.New("the topic was recreated")
 
-func (c *Client) readInOrder(ctx context.Context, topic string, handler Handler, o Options) (err error) {
+func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHandler, o *Options) (err error) {
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	running, stopHandlers := handlerContext(reading)
 	defer stopHandlers()
-	r := &reader{client: c, handler: handler, o: &o, running: running, slots: make(chan struct{}, o.Concurrency)}
+	r := &reader{client: c, handler: handler, o: o, running: running, stop: stop, slots: make(chan struct{}, o.Concurrency)}
 	r.mu.lanes = map[int32]*lane{}
-	r.kafka, err = c.connect(kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(topic), kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(time.Second),
-		kgo.MetadataMaxAge(lookEvery), kgo.RetryBackoffFn(toCoordinator.Pause), kgo.OnPartitionsRevoked(r.revoked), kgo.OnPartitionsLost(r.lost), kgo.WithHooks(&c.dials))
+	r.mu.next = map[int32]int64{}
+	r.kafka, err = c.connect(r.kafkaOptions(topic)...)
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
@@ -71,6 +112,9 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler Handler,
 		defer time.AfterFunc(o.Grace, stopHandlers).Stop()
 	}
 	r.end(nil)
+	if failure := r.failure.Load(); failure != nil {
+		err = *failure
+	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
 	defer cancel()
 	if failed := r.kafka.CommitMarkedOffsets(last); failed != nil && err == nil {
@@ -80,45 +124,50 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler Handler,
 	return err
 }
 
+func (r *reader) kafkaOptions(topic string) []kgo.Opt {
+	options := []kgo.Opt{
+		kgo.ConsumerGroup(r.o.Group),
+		kgo.ConsumeTopics(topic),
+		kgo.BlockRebalanceOnPoll(),
+		kgo.AutoCommitMarks(),
+		kgo.AutoCommitInterval(time.Second),
+		kgo.KeepControlRecords(), // so that the group commits past the last transaction marker, and has no lag
+		kgo.MetadataMaxAge(lookEvery),
+		kgo.RetryBackoffFn(toCoordinator.Pause),
+		kgo.OnOffsetsFetched(r.assigned),
+		kgo.OnPartitionsRevoked(r.revoked),
+		kgo.OnPartitionsLost(r.lost),
+		kgo.WithHooks(&r.client.dials),
+	}
+	if !r.o.ReadUncommitted {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
+	if r.client.cfg.Name == "" {
+		host, program := thisProgram()
+		options = append(options, kgo.ClientID(cmp.Or(program, "fanfold-go")+"@"+cmp.Or(host, "unknown")))
+	}
+	return options
+}
+
 // reader reads the partitions that its group has given it. Each has a goroutine, its lane.
 type reader struct {
 	client  *Client
 	kafka   *kgo.Client
-	handler Handler
+	handler laneHandler
 	o       *Options
-	running context.Context // of the handlers
-	slots   chan struct{}   // one is taken while a handler runs
+	running context.Context       // of the handlers
+	stop    context.CancelFunc    // ends the subscription
+	failure atomic.Pointer[error] // why a lane has ended the subscription
+	slots   chan struct{}         // one is taken while a handler runs
 	mu      struct {
 		sync.Mutex
 		lanes map[int32]*lane
-	}
-}
-
-// lane works on the messages of a partition, in their order.
-type lane struct {
-	reader    *reader
-	topic     string
-	idOfTopic [16]byte
-	number    int32
-	handling  context.Context // of its handlers
-	lose      context.CancelCauseFunc
-	ctx       context.Context // its end ends the lane after the message that it works on
-	cancel    context.CancelFunc
-	over      chan struct{}
-	more      chan struct{}
-
-	mu struct {
-		sync.Mutex
-		records []*kgo.Record
-		paused  bool
+		next  map[int32]int64 // the offset that each partition should continue with; negative: any
 	}
 }
 
 // lookEvery is how often members look whether the topic has more partitions.
 const lookEvery = 10 * time.Second
-
-// mostWaiting is how many messages wait for a lane before its partition is read no further.
-const mostWaiting = 1000
 
 // watchTopic returns why the topic cannot be read, or nil when ctx ends.
 func (r *reader) watchTopic(ctx context.Context, topic string) error {
@@ -177,6 +226,7 @@ func (r *reader) read(ctx context.Context) error {
 		fetches.EachTopic(func(t kgo.FetchTopic) {
 			for _, p := range t.Partitions {
 				if len(p.Records) > 0 {
+					r.warnOfRemoved(t.Topic, &p)
 					r.lane(t.Topic, t.TopicID, p.Partition).put(p.Records)
 				}
 			}
@@ -250,116 +300,30 @@ func (r *reader) end(numbers []int32) {
 	}
 }
 
-// put adds records to a lane.
-func (l *lane) put(records []*kgo.Record) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.records = append(l.mu.records, records...)
-	if !l.mu.paused && len(l.mu.records) > mostWaiting {
-		l.mu.paused = true
-		l.reader.kafka.PauseFetchPartitions(map[string][]int32{l.topic: {l.number}})
+// assigned remembers the offsets that the group has committed for this member's new partitions.
+func (r *reader) assigned(_ context.Context, _ *kgo.Client, resp *kmsg.OffsetFetchResponse) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			r.mu.next[p.Partition] = p.Offset
+		}
 	}
-	select {
-	case l.more <- struct{}{}:
-	default:
-	}
+	return nil
 }
 
-// next returns the next record, or nil.
-func (l *lane) next() *kgo.Record {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.paused && len(l.mu.records) <= mostWaiting/2 {
-		l.mu.paused = false
-		l.reader.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
-	}
-	if len(l.mu.records) == 0 {
-		return nil
-	}
-	r := l.mu.records[0]
-	l.mu.records = l.mu.records[1:]
-	return r
-}
-
-func (l *lane) run() {
-	defer close(l.over)
-	for {
-		if r := l.next(); r != nil {
-			if !l.handle(r) {
-				return
-			}
-			continue
-		}
-		select {
-		case <-l.more:
-		case <-l.ctx.Done():
-			return
-		}
+// warnOfRemoved logs the offsets that retention has removed before a fetch reached them. franz-go resumes at the start
+// of the log without returning an error.
+func (r *reader) warnOfRemoved(topic string, p *kgo.FetchPartition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next, known := r.mu.next[p.Partition]
+	r.mu.next[p.Partition] = p.Records[len(p.Records)-1].Offset + 1
+	// Compaction and aborted transactions leave gaps too, but not below the start of the log.
+	removed := min(p.LogStartOffset, p.Records[0].Offset) - next
+	if known && next >= 0 && removed > 0 {
+		r.client.log.Warn(removedUnread, "topic", topic, "group", r.o.Group, "partition", p.Partition, "offset", next, "count", removed)
 	}
 }
 
-// handle works on a record until it is done. It returns false if the lane ends before that.
-func (l *lane) handle(r *kgo.Record) bool {
-	in := &incoming{source: l, at: r.Offset}
-	message := delivered(r, in)
-	for {
-		select {
-		case l.reader.slots <- struct{}{}:
-		case <-l.ctx.Done():
-			return false
-		}
-		if l.ctx.Err() != nil {
-			<-l.reader.slots
-			return false
-		}
-		in.tries++
-		in.said = nil
-		in.state.Store(held)
-		l.call(&message)
-		<-l.reader.slots
-		said := in.verdict()
-		if said.kind == snooze {
-			in.tries--
-		} else if said.kind != release {
-			l.reader.kafka.MarkCommitRecords(r)
-			return true
-		}
-		delay := said.delay
-		if delay <= 0 { // a consumer group has no backoff to leave it to
-			delay = l.reader.o.Backoff(int(in.tries))
-		}
-		if delay <= 0 {
-			delay = growing(int(in.tries))
-		}
-		if !wait.For(l.ctx, delay) {
-			return false
-		}
-	}
-}
-
-// call runs the handler in a goroutine of its own, since it may end that one.
-func (l *lane) call(m *Message) {
-	over := make(chan struct{})
-	go func() {
-		defer close(over)
-		l.reader.client.handle(l.handling, m, l.reader.handler, l.reader.o)
-	}()
-	<-over
-}
-
-func (l *lane) owner() *Client { return l.reader.client }
-
-func (l *lane) group() string { return l.reader.o.Group }
-
-func (l *lane) topicID() [16]byte { return l.idOfTopic }
-
-// deadline is zero: a message is this member's as long as its partition is.
-func (l *lane) deadline(*incoming) time.Time { return time.Time{} }
-
-func (l *lane) report(*incoming) {}
-
-func (l *lane) extend(context.Context, *incoming, time.Duration) error { return nil }
-
-func (l *lane) wait(context.Context, *incoming) error {
-	return errors.New("the offsets of a consumer group will be committed later")
-}
+const removedUnread = "messages were deleted before they were read; raise the topic's retention, or read faster"

@@ -66,6 +66,9 @@ type member struct {
 
 // newMember returns a member that has not joined yet.
 func (c *Client) newMember(queue string, o *Options, concurrency int) (*member, error) {
+	if err := o.checkForQueue(); err != nil {
+		return nil, err
+	}
 	id := make([]byte, 16)
 	_, _ = rand.Read(id) // it never fails
 	m := &member{

@@ -46,8 +46,11 @@ type Message struct {
 	// with [QueueOptions].TTLHeaders. 0 leaves that to the queue. It travels as the header fanfold.ttl,
 	// and delivered messages only have that.
 	TTL time.Duration
+	// EventTime is the timestamp to store the message with. Zero means the time of publishing. Retention counts from
+	// the timestamp, so a message with an old EventTime may be deleted soon. Delivered messages have it in Time instead.
+	EventTime time.Time
 
-	// Partition, Offset and Time say where a delivered message is stored, and its timestamp.
+	// Partition, Offset and Time say where a delivered message is stored, and its timestamp. Publishing ignores them.
 	Partition int32
 	Offset    int64
 	Time      time.Time

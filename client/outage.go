@@ -166,7 +166,7 @@ func (c *Client) awaitContact() {
 }
 
 func noTopic(name string) error {
-	return fmt.Errorf("there is no topic %q; make the queue with: fanfold queue create %s", name, name)
+	return fmt.Errorf("there is no topic %q; make the queue with: fanfold queue create %s, or a stream with: fanfold topic create %[2]s", name, name)
 }
 
 // wrongTLS reports whether the client and a broker do not agree on TLS.

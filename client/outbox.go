@@ -83,6 +83,8 @@ func (o Outbox) insert(ctx context.Context, tx Execer, m *Message) error {
 		return fmt.Errorf("the table %q: %s", table, queuewire.OutboxNameRule)
 	case !topicName.MatchString(m.Topic) || m.Topic == "." || m.Topic == "..":
 		return errors.New("a topic's name has 1 to 249 letters, digits, dots, hyphens and underscores")
+	case !m.EventTime.IsZero():
+		return errors.New("the outbox cannot store an EventTime; put the time into the value or a header")
 	}
 	id, list, err := m.outboxHeaders(ctx)
 	if err != nil {

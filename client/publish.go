@@ -114,6 +114,7 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 	o.client, o.to = c, to
 	r := &o.record
 	r.Topic, r.Key, r.Value, r.Headers = m.Topic, m.Key, m.Value, m.outgoingHeaders()
+	r.Timestamp = m.EventTime
 	if c.tracer != nil {
 		o.to = &traced{c.tracer.publish(ctx, m, r), to}
 	}
@@ -151,6 +152,13 @@ func (m *Message) check() error {
 	}
 	if m.TTL < 0 || m.TTL > queuewire.MaxTTL {
 		return fmt.Errorf("publish to %s: a TTL of %v: it can be from 0 to ten years", m.Topic, m.TTL)
+	}
+	switch {
+	case m.EventTime.IsZero():
+	case m.EventTime.UnixMilli() < 0:
+		return fmt.Errorf("publish to %s: the EventTime %v is before 1970", m.Topic, m.EventTime)
+	case m.Delay > 0 || m.TTL > 0:
+		return fmt.Errorf("publish to %s: EventTime cannot be combined with Delay or TTL, because those would count from it", m.Topic)
 	}
 	return nil
 }
@@ -327,7 +335,7 @@ func (o *outgoing) sendAgain(err error) bool {
 	if producer == nil {
 		return false
 	}
-	again := &outgoing{record: kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers}, client: c, to: o.to, size: o.size}
+	again := &outgoing{record: kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: r.Timestamp}, client: c, to: o.to, size: o.size}
 	producer.TryProduce(r.Context, &again.record, finished)
 	return true
 }

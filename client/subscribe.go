@@ -33,7 +33,7 @@ type Handler func(ctx context.Context, m *Message) error
 // wrapping handler returns decides what becomes of the message.
 type Middleware func(next Handler) Handler
 
-// Options say how to work on a queue. The zero value is ready to use.
+// Options say how to work on a queue or read a stream. The zero value is ready to use.
 type Options struct {
 	// Group is the share group that works on the queue. Each group gets all messages of a
 	// topic, and its members share them. Empty means a group with the name of the queue, as
@@ -48,7 +48,7 @@ type Options struct {
 	// Grace is how long handlers may go on after the context of Subscribe has ended. Then their
 	// own context ends with [ErrShutdown]. Zero means that it never does.
 	Grace time.Duration
-	// BatchSize and BatchWait are for SubscribeBatch: the most messages of a batch, and how long
+	// BatchSize and BatchWait are for SubscribeBatch and SubscribeBatchInOrder: the most messages of a batch, and how long
 	// to wait for more after the first one. Zero means 100 messages and 100 ms.
 	BatchSize int
 	BatchWait time.Duration
@@ -60,8 +60,29 @@ type Options struct {
 	// refuses this option, because it needs no queue.
 	RequireQueue bool
 	// Middleware wraps the handler of Subscribe or SubscribeInOrder. The first one is the outermost.
-	// SubscribeBatch and Receive refuse this option, because they have no [Handler].
+	// The other methods refuse this option, because they have no [Handler].
 	Middleware []Middleware
+
+	// The remaining options are only for consumer groups: see [Client.SubscribeInOrder].
+
+	// Start or StartAt says where a new group begins: at the oldest message, which is the default, at the end of the
+	// topic, or at the first message of each partition from that time on. Neither moves a group that has committed
+	// offsets. Partitions that are added later are read from their oldest message.
+	Start   Start
+	StartAt time.Time
+	// DeadLetterTopic receives a copy of each rejected message, before the message's offset is committed. The topic is
+	// created if it is missing. If the copy cannot be written, the subscription returns the error.
+	DeadLetterTopic string
+	// ReadUncommitted also delivers the messages of open and aborted transactions.
+	ReadUncommitted bool
+}
+
+// checkForQueue refuses the options that a queue would ignore.
+func (o *Options) checkForQueue() error {
+	if o.Start != 0 || !o.StartAt.IsZero() || o.DeadLetterTopic != "" || o.ReadUncommitted {
+		return errors.New("Options.Start, StartAt, DeadLetterTopic and ReadUncommitted are for SubscribeInOrder; configure a queue with CreateQueue")
+	}
+	return nil
 }
 
 // wrap applies the middleware to a handler.

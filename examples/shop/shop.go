@@ -33,6 +33,7 @@ type shop struct {
 	tasks  *client.Tasks
 	log    *slog.Logger
 	cents  atomic.Int64 // sales since the last report
+	total  int64        // all sales; only the ledger's handler uses it
 }
 
 // declare creates what is missing, so it is safe at each start.
@@ -63,6 +64,7 @@ func (s *shop) run(ctx context.Context, every time.Duration) error {
 	work("orders", "inventory", s.pack("south"))
 	// A job can come twice, and a sale must count once.
 	work("orders", "analytics", client.Idempotent(client.NewMemoryStore(10_000), client.Handle(s.count)))
+	services.Go(func() { fail(s.keepLedger(running)) })
 	sendReceipt.Handle(s.tasks, s.mail)
 	reportSales.Handle(s.tasks, s.report)
 	services.Go(func() { fail(s.tasks.Work(running, client.Options{})) })
@@ -116,6 +118,23 @@ func (s *shop) count(_ context.Context, o Order, _ *client.Message) error {
 	s.cents.Add(o.Cents)
 	s.log.Info("analytics: counted", "order", o.ID)
 	return nil
+}
+
+// keepLedger reads the orders as a stream, and keeps a running total. The total is only in memory, so each start
+// rebuilds it by replaying the topic under a new group name. Unused groups expire after seven days.
+func (s *shop) keepLedger(ctx context.Context) error {
+	next := map[int32]int64{} // by partition
+	add := client.Handle(func(_ context.Context, o Order, m *client.Message) error {
+		if m.Offset < next[m.Partition] {
+			return nil // a rebalance has repeated it
+		}
+		next[m.Partition] = m.Offset + 1
+		s.total += o.Cents
+		s.log.Info("ledger: added", "order", o.ID, "total_cents", s.total)
+		return nil
+	})
+	group := "ledger-" + time.Now().Format("20060102-150405.000")
+	return s.client.SubscribeInOrder(ctx, "orders", add, client.Options{Group: group})
 }
 
 func (s *shop) mail(_ context.Context, o Order, m *client.Message) error {

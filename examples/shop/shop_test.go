@@ -46,6 +46,7 @@ func TestShop(t *testing.T) {
 	logged := func() ([]byte, error) { return os.ReadFile(out.Name()) }
 	for _, pattern := range []string{
 		`packed" order=5 `, `counted" order=5\n`, `sent" order=1 `, `warehouse=north`, `warehouse=south`, `sent" order=3 delivery=[2-9]`, `report: `,
+		`added" order=\d+ total_cents=6250\n`,
 	} {
 		await(pattern, logged)
 	}

@@ -1,0 +1,204 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/fanfold/fanfold/internal/wait"
+)
+
+// lane works on the messages of a partition, in their order.
+type lane struct {
+	reader    *reader
+	topic     string
+	idOfTopic [16]byte
+	number    int32
+	handling  context.Context // of its handlers
+	lose      context.CancelCauseFunc
+	ctx       context.Context // its end ends the lane after the message that it works on
+	cancel    context.CancelFunc
+	over      chan struct{}
+	more      chan struct{}
+
+	mu struct {
+		sync.Mutex
+		records []*kgo.Record
+		paused  bool
+	}
+}
+
+// mostWaiting is how many messages wait for a lane before its partition is read no further, unless a batch
+// may have more.
+const mostWaiting = 1000
+
+// capacity returns how many records may wait. At least a full batch fits into half of that, where fetching resumes.
+func (l *lane) capacity() int { return max(mostWaiting, 2*l.reader.o.BatchSize) }
+
+// put adds records to a lane.
+func (l *lane) put(records []*kgo.Record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.records = append(l.mu.records, records...)
+	if !l.mu.paused && len(l.mu.records) > l.capacity() {
+		l.mu.paused = true
+		l.reader.kafka.PauseFetchPartitions(map[string][]int32{l.topic: {l.number}})
+	}
+	select {
+	case l.more <- struct{}{}:
+	default:
+	}
+}
+
+// take returns the next batch. If fewer than least records are waiting, it returns nil.
+func (l *lane) take(least int) []*kgo.Record {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.mu.records) < least {
+		return nil
+	}
+	n := min(len(l.mu.records), l.reader.o.BatchSize)
+	records := l.mu.records[:n:n]
+	l.mu.records = l.mu.records[n:]
+	if l.mu.paused && len(l.mu.records) <= l.capacity()/2 {
+		l.mu.paused = false
+		l.reader.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
+	}
+	return records
+}
+
+// next waits for a full batch, or for Options.BatchWait after the first record. It returns nil if the lane ends first.
+func (l *lane) next() []*kgo.Record {
+	least := l.reader.o.BatchSize
+	var due <-chan time.Time
+	for {
+		if records := l.take(least); records != nil {
+			return records
+		}
+		if due == nil && l.hasRecords() {
+			due = time.After(l.reader.o.BatchWait)
+		}
+		select {
+		case <-l.more:
+		case <-due:
+			least = 1
+		case <-l.ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (l *lane) hasRecords() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.mu.records) > 0
+}
+
+func (l *lane) run() {
+	defer close(l.over)
+	for {
+		records := l.next()
+		if records == nil || !l.handle(records) {
+			return
+		}
+	}
+}
+
+// handle works on a batch until all of it is finished, and marks what may be committed. It returns false if the lane
+// ends before that.
+func (l *lane) handle(records []*kgo.Record) bool {
+	batch := make([]*Message, 0, len(records))
+	for _, r := range records {
+		if !r.Attrs.IsControl() {
+			batch = append(batch, new(delivered(r, &incoming{source: l, at: r.Offset})))
+		}
+	}
+	if len(batch) > 0 && !l.attempt(batch) {
+		return false
+	}
+	attempted := time.Now()
+	for _, r := range records {
+		if !r.Attrs.IsControl() {
+			if !l.finish(batch[0], r, attempted) {
+				return false
+			}
+			batch = batch[1:]
+		}
+		l.reader.kafka.MarkCommitRecords(r)
+	}
+	return true
+}
+
+// finish retries a message until it is accepted or rejected. It returns false if the lane ends before that. The backoff
+// counts from the end of the last attempt, so the messages of a failed batch wait for it together.
+func (l *lane) finish(m *Message, r *kgo.Record, attempted time.Time) bool {
+	for {
+		said := m.in.verdict()
+		switch said.kind {
+		case reject:
+			return l.deadLetter(m.in, r, said.reason)
+		case snooze:
+			m.in.tries--
+		case release:
+		default:
+			return true
+		}
+		delay := said.delay
+		if delay <= 0 { // a consumer group has no backoff to leave it to
+			delay = l.reader.o.Backoff(int(m.in.tries))
+		}
+		if delay <= 0 {
+			delay = growing(int(m.in.tries))
+		}
+		if !wait.For(l.ctx, delay-time.Since(attempted)) || !l.attempt([]*Message{m}) {
+			return false
+		}
+		attempted = time.Now()
+	}
+}
+
+// attempt calls the handler once. It returns false if the lane ends before the handler can start.
+func (l *lane) attempt(batch []*Message) bool {
+	select {
+	case l.reader.slots <- struct{}{}:
+	case <-l.ctx.Done():
+		return false
+	}
+	defer func() { <-l.reader.slots }()
+	if l.ctx.Err() != nil {
+		return false
+	}
+	for _, m := range batch {
+		m.in.tries++
+		m.in.said = nil
+		m.in.state.Store(held)
+	}
+	// The handler gets a goroutine of its own, because it may call runtime.Goexit.
+	over := make(chan struct{})
+	go func() {
+		defer close(over)
+		l.reader.handler(l.handling, batch)
+	}()
+	<-over
+	return true
+}
+
+func (l *lane) owner() *Client { return l.reader.client }
+
+func (l *lane) group() string { return l.reader.o.Group }
+
+func (l *lane) topicID() [16]byte { return l.idOfTopic }
+
+// deadline is zero: a message is this member's as long as its partition is.
+func (l *lane) deadline(*incoming) time.Time { return time.Time{} }
+
+func (l *lane) report(*incoming) {}
+
+func (l *lane) extend(context.Context, *incoming, time.Duration) error { return nil }
+
+func (l *lane) wait(context.Context, *incoming) error {
+	return errors.New("the offsets of a consumer group will be committed later")
+}

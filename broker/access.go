@@ -86,7 +86,21 @@ func (a *access) refuse(op acl.Operation, kind acl.ResourceType, name string) er
 	a.srv.refused.Warn("refused by the ACLs", "principal", a.who.Principal.String(), "operation", acl.OperationName(op),
 		"resource", resource, "peer", a.client.peer())
 	a.client.audit(audit.Entry{Event: audit.Refused, Operation: acl.OperationName(op), Resource: resource})
-	return protocol.Errorf(refusals[kind], "%s needs permission to %s %s", host.Clip(a.who.Principal.String()), acl.OperationName(op), resource)
+	return protocol.Errorf(refusals[kind], "%s needs permission to %s %s%s", host.Clip(a.who.Principal.String()), acl.OperationName(op), resource, roleHint(op, kind))
+}
+
+// roleHint names the smallest role of `fanfold acl add` that allows an operation, if there is one.
+func roleHint(op acl.Operation, kind acl.ResourceType) string {
+	switch {
+	case kind != acl.Topic && kind != acl.Group:
+	case op == acl.Write:
+		return " (the producer role)"
+	case op == acl.Read:
+		return " (the worker or consumer role)"
+	case op == acl.Create, op == acl.AlterConfigs, op == acl.Delete && kind == acl.Group:
+		return " (the operator role)"
+	}
+	return ""
 }
 
 // check returns nil, or the error of refuse.

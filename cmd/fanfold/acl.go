@@ -69,6 +69,7 @@ on its group and on its topics. A deny rule overrides every allow rule.
 ` + roleWords,
 		Example: `  fanfold acl add shop --producer emails
   fanfold acl add mailer --worker emails
+  fanfold acl add billing --consumer orders --group billing
   fanfold acl add alice write topic orders
   fanfold acl add bob read topic 'orders-*'
   fanfold acl add bob read group billing

@@ -68,6 +68,7 @@ func TestRemovingARoleKeepsTheOthers(t *testing.T) {
 		"h": {"--worker jobs", "read topic logs", ""},
 		"i": {"--worker mail*", "--operator mail*", "role --operator mail* needs it"},
 		"j": {"--worker orders -g billing", "--worker jobs", ""},
+		"k": {"--consumer events -g one", "--consumer events -g two", `"allow read topic events" stays`},
 	} {
 		run("acl add " + user + " " + c.kept)
 		before := run("acl list --user " + user)

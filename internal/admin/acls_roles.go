@@ -178,6 +178,12 @@ func (s *roleSearch) isMeant(ctx context.Context, q Queue) bool {
 	case len(groups) == 0 && q.Group == s.roles.Group: // the other topic has no other group
 		return true
 	}
+	committed, _ := CommittedOffsets(ctx, s.c, q.Group) // after an error, the group may still be a queue's
+	for p := range committed {
+		if p.Topic == q.Topic {
+			return true
+		}
+	}
 	only := queuewire.Details{Configs: true, ConfigNames: []string{setting.DeadLetters}} // the right to alter the cluster is enough for that
 	_, err := askQueue(ctx, s.c, queuewire.Describe{Queue: q, Details: only})
 	isPattern := errors.Is(CodeOf(err), kerr.InvalidTopicException)

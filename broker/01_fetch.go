@@ -209,6 +209,20 @@ func (f *fetchCall) readItem(it *fetchItem, unknown error, room int) {
 	if follows != nil && it.params.offset > it.result.HighWatermark && errors.Is(it.result.Err, kerr.OffsetOutOfRange) {
 		it.result.Err = protocol.Errorf(kerr.OffsetNotAvailable, "offset %d is not known to be committed here yet", it.params.offset)
 	}
+	if deleted := it.result.LogStartOffset - it.params.offset; deleted > 0 && follows == nil && errors.Is(it.result.Err, kerr.OffsetOutOfRange) {
+		f.reportOvertaken(it, deleted)
+	}
+}
+
+// reportOvertaken records that a consumer has missed records. Most clients skip them in silence and soon commit a later
+// offset, so this fetch is the only evidence.
+func (f *fetchCall) reportOvertaken(it *fetchItem, deleted int64) {
+	if it.params.offset < 0 {
+		return
+	}
+	f.srv.metrics.overtaken.Add(float64(deleted))
+	f.srv.overtaken.Warn("a consumer asked for records that were already deleted", "topic", it.topic.Name, "partition", it.number,
+		"offset", it.params.offset, "count", deleted, "principal", f.may.who.Principal.String(), "peer", f.conn.peer())
 }
 
 // checkedEpoch returns the leader epoch that the replica has to compare with its own, or −1

@@ -34,6 +34,7 @@ func (s *Server) addFindingSources() {
 	registry.Add(finding.Source{Name: finding.Failing, Shared: true, Check: s.queues.Adviser.FailingFindings})
 	registry.Add(finding.Source{Name: finding.Stall, Shared: true, Check: s.queues.Adviser.Findings})
 	registry.Add(finding.Source{Name: finding.Stuck, Shared: true, Check: s.queues.Adviser.StuckFindings})
+	registry.Add(finding.Source{Name: finding.Consumers, Shared: true, Check: s.queues.Adviser.ConsumerFindings})
 	for _, l := range s.listenerRules {
 		if l.certificates != nil {
 			registry.Extend(l.certificates.FindingSource(l.Name))

@@ -21,6 +21,7 @@ type metrics struct {
 	hostile     prometheus.Counter
 	waiting     prometheus.Gauge
 	unserved    prometheus.Counter
+	overtaken   prometheus.Counter
 
 	logins       *prometheus.CounterVec
 	loginsFailed prometheus.Counter
@@ -44,6 +45,7 @@ func newMetrics(reg prometheus.Registerer, s *Server) *metrics {
 		hostile:     counter("fanfold_bad_input_total", "Connections that were closed because of what the client sent."),
 		waiting:     gauge("fanfold_fetches_waiting", "Fetches that wait for records."),
 		unserved:    counter("fanfold_requests_unserved_total", "Requests of keys and versions that are not served."),
+		overtaken:   counter("fanfold_fetch_deleted_records_total", "Records that consumers asked for after retention had deleted them."),
 
 		logins: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fanfold_logins_total", Help: "Successful authentications.",
@@ -59,7 +61,7 @@ func newMetrics(reg prometheus.Registerer, s *Server) *metrics {
 		m.seconds[a.key] = seconds.WithLabelValues(a.name)
 	}
 	if reg != nil {
-		reg.MustRegister(seconds, m.errors, m.bytesIn, m.bytesOut, m.connections, m.refused, m.hostile, m.waiting, m.unserved, m.logins, m.loginsFailed)
+		reg.MustRegister(seconds, m.errors, m.bytesIn, m.bytesOut, m.connections, m.refused, m.hostile, m.waiting, m.unserved, m.overtaken, m.logins, m.loginsFailed)
 		reg.MustRegister(stateGauges(s)...)
 	}
 	return m

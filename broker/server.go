@@ -33,6 +33,7 @@ type Server struct {
 	health        *node.Health  // set by Serve; nil for a single node, and for another program's Node
 	hostile       *wire.RateLog // reports what broken and hostile clients do
 	refused       *wire.RateLog // reports what the ACLs do not allow
+	overtaken     *wire.RateLog // reports consumers that retention has overtaken
 	budget        *budget.Budget
 	small         *budget.Budget // the reserve for small requests
 	elements      *budget.Budget // for the decoded form of requests with many elements
@@ -112,19 +113,20 @@ func (l ListenerConfig) listen(ctx context.Context) (net.Listener, error) {
 
 func newServer(cfg Config) *Server {
 	s := &Server{
-		cfg:      cfg,
-		log:      cfg.Logger,
-		hostile:  wire.NewRateLog(cfg.Logger),
-		refused:  wire.NewRateLog(cfg.Logger),
-		budget:   budget.New(cfg.MaxQueuedBytes),
-		small:    budget.New(max(cfg.MaxQueuedBytes/reserveShare, smallRequestBytes)),
-		elements: budget.New(cfg.MaxQueuedBytes / elementsShare),
-		logins:   budget.New(loginBytes),
-		patterns: budget.New(patternBytes),
-		loginLog: wire.NewRateLog(cfg.Logger),
-		turns:    make(chan struct{}, computing()),
-		sessions: newSessionCache(cfg.MaxFetchSessions),
-		placing:  make(chan struct{}, 1),
+		cfg:       cfg,
+		log:       cfg.Logger,
+		hostile:   wire.NewRateLog(cfg.Logger),
+		refused:   wire.NewRateLog(cfg.Logger),
+		overtaken: wire.NewRateLog(cfg.Logger),
+		budget:    budget.New(cfg.MaxQueuedBytes),
+		small:     budget.New(max(cfg.MaxQueuedBytes/reserveShare, smallRequestBytes)),
+		elements:  budget.New(cfg.MaxQueuedBytes / elementsShare),
+		logins:    budget.New(loginBytes),
+		patterns:  budget.New(patternBytes),
+		loginLog:  wire.NewRateLog(cfg.Logger),
+		turns:     make(chan struct{}, computing()),
+		sessions:  newSessionCache(cfg.MaxFetchSessions),
+		placing:   make(chan struct{}, 1),
 	}
 	s.metrics = newMetrics(cfg.Registerer, s)
 	s.host = host.New(&s.node, cfg.Logger)

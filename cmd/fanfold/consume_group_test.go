@@ -142,8 +142,12 @@ func TestConsumeGroupAfterRetention(t *testing.T) {
 		t.Fatalf("got %q", got)
 	}
 	deleteBefore(t, cluster, 0, 7)
-	if got := read("-e", "--from", "end"); got != "789" {
-		t.Errorf("got %q, want all that is left", got)
+	r := fanfold(t, "", "consume", "t", "-D", "", "--group", "g", "-e", "--from", "end")
+	if r.status != exitOK || r.stdout != "789" {
+		t.Errorf("got %q with status %d, want all that is left", r.stdout, r.status)
+	}
+	if strings.Count(r.stderr, "skips 3 records from offset 4") != 1 {
+		t.Errorf("the warning is %q", r.stderr)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/text/printable"
 	"github.com/fanfold/fanfold/internal/text/table"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -30,8 +31,9 @@ reports the latter. Without a committed offset, all records count as lag if the
 group is empty. If it has members, the lag is unknown, because each consumer
 chooses where to start.
 
-TIME LAG is the age of the oldest unread record. Computing it reads one record
-per partition, which you can skip with --no-time-lag.
+TIME LAG is the age of the oldest unread record, not counting transaction
+markers and aborted records. Computing it reads one record per partition, which
+you can skip with --no-time-lag.
 
 In a share group, several members can read the same partition. COMMITTED is then
 the first unfinished record, and LAG is the number of unfinished records.`,
@@ -57,6 +59,7 @@ func (a *app) describeGroups(ctx context.Context, c *admin.Client, names []strin
 	if err != nil {
 		return err
 	}
+	admin.AddFindings(ctx, c, groups...)
 	if asJSON {
 		err = a.writeJSON(groups)
 	} else {
@@ -91,6 +94,9 @@ func (a *app) writeGroup(out io.Writer, g *admin.Group) error {
 	}
 	fmt.Fprintf(out, "  coordinator  %d (%s)\n  members      %d\n", g.Coordinator.ID, g.Coordinator.Address, len(g.Members))
 	fmt.Fprintf(out, "  lag          %s\n", lagText(g))
+	if f := g.Finding; f != nil {
+		fmt.Fprintf(out, "  finding      %s: %s; %s\n", f.Kind, printable.Line(f.What), f.Fix)
+	}
 	if j := g.Jobs; j != nil {
 		fmt.Fprintf(out, "  jobs         %d ready%s, %d locked, %d delayed, %d blocked\n", j.Ready, unreadText(&j.Unread), j.Locked, j.Delayed, j.Blocked)
 		for _, warning := range j.Warnings {
@@ -140,7 +146,7 @@ func lagText(g *admin.Group) string {
 		text = "-"
 	case behind > 0:
 		text = fmt.Sprintf("%s on %s", units.Plural(g.Lag, "record"), units.Plural(behind, "partition"))
-		if g.LagMillis != nil {
+		if g.LagMillis != nil && *g.LagMillis > 0 {
 			text += ", the oldest " + units.FormatAge(*g.LagMillis) + " old"
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/advice"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
 )
 
 // errNoAdvice says that a broker does not know the question.
@@ -61,6 +63,32 @@ func AdviseGroups(ctx context.Context, c *Client, names []string) ([]advice.Advi
 		failures.add(cmp.Or(failed[name], GroupError(name, errors.New("it is missing from the broker's response"), "")))
 	}
 	return all, failures, nil
+}
+
+// GroupFinding says what is wrong with a consumer group.
+type GroupFinding struct {
+	Kind jobs.Kind `json:"kind"`
+	What string    `json:"what"`
+	Fix  string    `json:"fix,omitempty"`
+}
+
+// AddFindings gives consumer groups the finding and the time lag of their scaling advice. Groups without advice stay
+// unchanged, as on Apache Kafka.
+func AddFindings(ctx context.Context, c *Client, groups ...*Group) {
+	behind := map[string]*Group{}
+	for _, g := range groups {
+		if g.Type != TypeShare && g.Lag > 0 {
+			behind[g.Name] = g
+		}
+	}
+	all, _, _ := AdviseGroups(ctx, c, slices.Sorted(maps.Keys(behind)))
+	for i := range all {
+		g := behind[all[i].Group]
+		if f, ok := jobs.GroupFinding(&all[i]); ok {
+			g.Finding = &GroupFinding{Kind: f.Kind, What: f.What, Fix: f.GroupRemedy()}
+		}
+		g.AdvisedLagMillis = int64(all[i].Oldest * 1000)
+	}
 }
 
 func adviceOf(g *kmsg.DescribeShareGroupOffsetsResponseGroup) (a advice.Advice, err error) {

@@ -32,7 +32,11 @@ type Group struct {
 	Partitions      []GroupPartition `json:"partitions"`
 	Lag             int64            `json:"lag"` // of all partitions whose lag is known
 	LagMillis       *int64           `json:"time_lag_ms"`
-	Jobs            *GroupJobs       `json:"jobs,omitempty"` // of a share group
+	Jobs            *GroupJobs       `json:"jobs,omitempty"`    // of a share group
+	Finding         *GroupFinding    `json:"finding,omitempty"` // set by AddFindings
+
+	// AdvisedLagMillis is the time lag that the coordinator last measured, or 0. Unlike LagMillis, it costs no reads.
+	AdvisedLagMillis int64 `json:"-"`
 }
 
 // GroupCoordinator is the broker that keeps a group.

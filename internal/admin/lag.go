@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/queue/jobs"
 )
 
 // Limits for reading the oldest unread records. Only one record of each partition is
@@ -39,13 +41,19 @@ func (s *Group) fillTimeLag(ctx context.Context, c *Client) error {
 	}
 	unreadable := topicsWithout(ctx, c, kmsg.ACLOperationRead, r.Topics()...)
 	maps.DeleteFunc(r.Pending, func(at TopicPartition, _ *OffsetRange) bool { return unreadable[at.Topic] })
+	transactional := Ranges{Pending: make(map[TopicPartition]*OffsetRange)}
 	if len(r.Pending) > 0 {
 		if err := c.readFirst(ctx, &r, func(at TopicPartition, record *kgo.Record) {
-			age := max(c.Now().Sub(record.Timestamp).Milliseconds(), 0)
-			unread[at].LagMillis = &age
+			unread[at].LagMillis = new(c.ageMillis(record))
+			if record.Attrs.IsTransactional() {
+				transactional.Pending[at] = &OffsetRange{record.Offset, *unread[at].End}
+			}
 		}); err != nil {
 			return err
 		}
+	}
+	for at, age := range c.committedAges(ctx, &transactional) {
+		unread[at].LagMillis = &age
 	}
 	for i := range s.Partitions {
 		if age := s.Partitions[i].LagMillis; age != nil && (s.LagMillis == nil || *age > *s.LagMillis) {
@@ -53,6 +61,48 @@ func (s *Group) fillTimeLag(ctx context.Context, c *Client) error {
 		}
 	}
 	return nil
+}
+
+func (c *Client) ageMillis(record *kgo.Record) int64 {
+	return max(c.Now().Sub(record.Timestamp).Milliseconds(), 0)
+}
+
+// committedAges returns the age of the first record of each range that is neither aborted nor a transaction marker, or 0
+// if there is none. Most clients do not commit past those, so they are no sign of a slow reader. A range is left out if
+// it cannot be read in time, or if an open transaction blocks it.
+func (c *Client) committedAges(ctx context.Context, r *Ranges) map[TopicPartition]int64 {
+	if r.Done() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(c.options.Timeout, timeLagWithin))
+	defer cancel()
+	topics, err := c.Admin.ListTopicsWithInternal(ctx, r.Topics()...)
+	if err != nil {
+		return nil
+	}
+	ages := map[TopicPartition]int64{}
+	for at, unread := range r.Pending {
+		if age, ok := c.committedAge(ctx, logOf(topics[at.Topic]), at.Partition, *unread); ok {
+			ages[at] = age
+		}
+	}
+	return ages
+}
+
+func (c *Client) committedAge(ctx context.Context, log *jobs.Log, partition int32, r OffsetRange) (millis int64, ok bool) {
+	for r.From < r.To {
+		fetched, err := c.fetch(ctx, jobs.Fetch{Log: log, Partition: partition, Offset: r.From, Bytes: emptyFetchBytes, Committed: true})
+		if err != nil || fetched.Next <= r.From {
+			return 0, false
+		}
+		for _, record := range fetched.Records {
+			if !record.Attrs.IsControl() {
+				return c.ageMillis(record), true
+			}
+		}
+		r.From = fetched.Next
+	}
+	return 0, true
 }
 
 // readFirst reads the first record of each range that has one.

@@ -201,7 +201,7 @@ func (m *groupMetrics) collectOffset(ch chan<- prometheus.Metric, group string, 
 		return
 	}
 	show(m.lag, float64(lag))
-	if lag == 0 {
+	if lag == 0 || oldest == node.OnlyMarkers {
 		show(m.lagSeconds, 0)
 	} else if oldest >= 0 {
 		show(m.lagSeconds, max(m.groups.host.Now().Sub(time.UnixMilli(oldest)), 0).Seconds())

@@ -50,6 +50,7 @@ const (
 	Stuck       = "stuck"
 	Failing     = "failing"
 	DeadJobs    = "dead_jobs"
+	Consumers   = "consumers" // what the scaling advice says about the members of a group, or the workers of a queue
 )
 
 // Finding is something that an operator should know, with its remedy.

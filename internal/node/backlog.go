@@ -40,9 +40,13 @@ type Backlog struct {
 	LogStart      int64 // −1: not known
 	HighWatermark int64 // −1: not known
 	// Oldest is the first timestamp of the batch with the first unread record, in Unix
-	// milliseconds. −1 means that there is none, or that it is not known.
+	// milliseconds. −1 means that there is none, or that it is not known. It may also be OnlyMarkers.
 	Oldest int64
 }
+
+// OnlyMarkers is the Oldest of a backlog that has only transaction markers and aborted records. Most clients do not
+// commit past those, so such a reader has caught up although it has a lag. Releases before 0.8 take it for unknown.
+const OnlyMarkers = -2
 
 // Lag returns how many records there are from an offset on, or −1 if that is not known.
 func (b Backlog) Lag(offset int64) int64 {
@@ -110,33 +114,55 @@ func BacklogHere(ctx context.Context, n Partitions, p Position) Backlog {
 	}
 	b.LogStart, b.HighWatermark = r.LogStartOffset(), r.HighWatermark()
 	if offset := max(p.Offset, b.LogStart); offset < b.HighWatermark && ctx.Err() == nil {
-		b.Oldest = timestampAt(r, offset)
+		b.Oldest = oldestUnread(r, offset, b.HighWatermark)
 	}
 	return b
 }
 
-// timestampAt returns the first timestamp of the batch that has an offset, or −1 if that is
-// not known.
-func timestampAt(r Replica, offset int64) int64 {
+// maxSkippedBatches bounds the reads of oldestUnread.
+const maxSkippedBatches = 100
+
+// oldestUnread returns the first timestamp of the first batch from an offset on that a consumer would get, OnlyMarkers if
+// there is none below end, or −1 if that is not known.
+func oldestUnread(r Replica, offset, end int64) int64 {
 	if p, ok := r.(*partition.Partition); ok && offset < p.Manifest().LocalStart {
 		return p.Manifest().TimeAt(offset) // metrics cause no download
 	}
+	for skipped := 0; offset < end; skipped++ {
+		h, aborted, ok := batchAt(r, offset, true)
+		if !ok { // the batch may be in an open transaction, or behind one
+			h, aborted, ok = batchAt(r, offset, false)
+		}
+		if !ok {
+			return -1
+		}
+		if !h.IsControl() && !aborted || skipped == maxSkippedBatches {
+			return h.BaseTimestamp
+		}
+		offset = h.NextOffset()
+	}
+	return OnlyMarkers
+}
+
+// batchAt returns the header of the batch that has an offset. Only a read of committed records finds out whether the
+// batch was aborted.
+func batchAt(r Replica, offset int64, committed bool) (h record.Header, aborted, ok bool) {
 	got := r.Read(partition.FetchRequest{
-		Offset: offset, MaxBytes: record.HeaderBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
+		Offset: offset, MaxBytes: record.HeaderBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, Committed: committed,
 	})
 	defer got.Records.Release()
 	var head [record.HeaderBytes]byte
 	if got.Err != nil || got.Records.Len() < len(head) {
-		return -1
+		return h, false, false
 	}
 	if _, err := got.Records.ReadAt(head[:], 0); err != nil {
-		return -1
+		return h, false, false
 	}
 	h, err := record.ParseHeader(head[:])
-	if err != nil {
-		return -1
+	for _, t := range got.Aborted {
+		aborted = aborted || t.ProducerID == h.ProducerID && t.FirstOffset <= h.BaseOffset
 	}
-	return h.BaseTimestamp
+	return h, aborted, err == nil
 }
 
 // A request has topic id, partition and offset of each position. The answer has the fields

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -15,6 +17,7 @@ type bounds struct {
 	partitions []admin.TopicPartition
 	// from is never below the log's start. to is −1 if there is no end.
 	from, to func(admin.TopicPartition) (int64, error)
+	starts   kadm.ListedOffsets // of the logs
 }
 
 // findBounds turns positions into offsets.
@@ -39,7 +42,7 @@ func findBounds(ctx context.Context, c *admin.Client, plan *Reading) (*bounds, e
 	if err != nil {
 		return nil, err
 	}
-	b := &bounds{partitions: partitions, to: func(admin.TopicPartition) (int64, error) { return -1, nil }}
+	b := &bounds{partitions: partitions, starts: starts, to: func(admin.TopicPartition) (int64, error) { return -1, nil }}
 	b.from = func(p admin.TopicPartition) (int64, error) {
 		offset, err := from(p)
 		if log, ok := starts.Lookup(p.Topic, p.Partition); ok && log.Err == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 const (
@@ -127,9 +128,24 @@ func (r *groupReader) assigned(_ context.Context, offsets map[string]map[int32]k
 				to = 0
 			}
 			r.mu.pending[p] = &admin.OffsetRange{From: max(at, 0), To: to}
+			if start, ok := r.bounds.starts.Lookup(topic, number); ok && start.Err == nil && at >= 0 {
+				r.skipDeletedLocked(p, start.Offset)
+			}
 		}
 	}
 	return offsets, nil
+}
+
+// skipDeletedLocked warns if the log starts after the offset at which a partition should continue. franz-go resumes at
+// the start of the log without an error.
+func (r *groupReader) skipDeletedLocked(p admin.TopicPartition, start int64) {
+	pending := r.mu.pending[p]
+	if pending == nil || pending.From >= start {
+		return
+	}
+	r.plan.Warn(fmt.Errorf("topic %q, partition %d: group %q skips %s from offset %d on, deleted before the group read them",
+		p.Topic, p.Partition, r.plan.Group.Name, units.Plural(start-pending.From, "record"), pending.From))
+	pending.From = start
 }
 
 // revoked is called before partitions go to another member, and at the end.
@@ -196,6 +212,13 @@ func (r *groupReader) take(ctx context.Context, fetches kgo.Fetches) error {
 			failed = r.fetchError(e)
 		}
 	}
+	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
+		if len(f.Records) > 0 {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.skipDeletedLocked(admin.TopicPartition{Topic: f.Topic, Partition: f.Partition}, min(f.LogStartOffset, f.Records[0].Offset))
+		}
+	})
 	written := make(map[admin.TopicPartition]*kgo.Record)
 	var err error
 	for iter := fetches.RecordIter(); !iter.Done() && err == nil; {

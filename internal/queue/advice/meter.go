@@ -141,6 +141,12 @@ func (m *Meter) Read(r *Reading) Sample {
 		return s
 	}
 	s.Partitions = len(r.Partitions)
+	if w.behind == 1 && w.moved == 0 && s.Done > 0 {
+		// The only partition that is behind has not moved, while the others keep up. More consumers would not help it,
+		// and its consumer says nothing about the speed of the others.
+		w.behind = 0
+		w.blocked += w.lag
+	}
 	s.Busy, s.Behind = min(w.behind, r.Consumers), w.behind
 	s.Locked = int64(s.Busy) // each consumer works on one record after the other
 	if s.Busy > 0 {
@@ -165,6 +171,7 @@ type walk struct {
 	now     time.Time
 	behind  int    // partitions that had a lag at this reading and the previous one
 	moved   int64  // the records that the group has finished in those partitions
+	lag     int64  // the lag of those partitions
 	blocked int64  // the lag of the stalled partitions
 	stalled string // describes one stalled partition
 }
@@ -206,6 +213,7 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 	}
 	w.behind++
 	w.moved += done
+	w.lag += p.Lag
 	return next
 }
 

@@ -112,8 +112,13 @@ func TestBlockedPartition(t *testing.T) {
 	g := newOffsetsGroup(3, 10, 5, 5, 5, 5)
 	g.run(3 * time.Minute)
 	g.blocked = 2
-	g.run(time.Hour)
-	g.want(t, Poison, 1, 4, "partition 2 of orders has been stuck at offset")
+	for range 360 {
+		g.run(10 * time.Second)
+		if g.advice.Needed > g.consumers {
+			t.Fatalf("after %v: %s", g.now, g.advice.Text)
+		}
+	}
+	g.want(t, Poison, 1, 3, "partition 2 of orders has been stuck at offset")
 }
 
 // Leaders come and go, and are started anew: what they have counted counts once.

@@ -371,6 +371,8 @@ func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backl
 	p := advice.PartitionReading{Topic: o.Topic, Partition: o.Partition, End: b.HighWatermark, Committed: -1, Lag: -1}
 	switch {
 	case u.Kind == kindShare:
+	case b.Oldest == node.OnlyMarkers:
+		p.Committed, p.Lag = b.HighWatermark, 0
 	case o.Offset != coordinators.NothingCommitted:
 		p.Committed, p.Lag = o.Offset, b.Lag(o.Offset)
 	case u.Members == 0:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
 )
 
 // StuckFindings reports the stuck queues of the groups that this node coordinates.
@@ -34,6 +35,30 @@ func (a *Adviser) FailingFindings() (found []finding.Finding) {
 				Fix:  "see the details: fanfold queue describe " + q.Args(),
 			})
 		}
+	}
+	return found
+}
+
+// ConsumerFindings reports the groups that this node coordinates whose consumers are missing, stuck or too slow. They
+// are notes, because such a group may be stopped on purpose.
+func (a *Adviser) ConsumerFindings() (found []finding.Finding) {
+	for _, g := range a.all() {
+		trouble, ok := jobs.GroupFinding(&g)
+		if !ok {
+			continue
+		}
+		f := finding.Finding{Severity: finding.Note, Group: g.Group, What: fmt.Sprintf("group %q: %s", g.Group, trouble.What), Fix: trouble.GroupRemedy()}
+		if len(g.Topics) == 1 { // otherwise the text may name any of them, so only those who may describe the cluster see it
+			f.Topic = g.Topics[0]
+		}
+		if g.Type == kindShare && f.Topic != "" {
+			q := queuewire.Queue{Topic: f.Topic, Group: g.Group}
+			f.What = fmt.Sprintf("%s: %s", q, trouble.What)
+			if trouble.Kind == jobs.NoConsumers {
+				f.Fix = "start a worker with: fanfold queue work " + q.Args() + " --exec COMMAND"
+			}
+		}
+		found = append(found, f)
 	}
 	return found
 }

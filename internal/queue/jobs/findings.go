@@ -133,6 +133,21 @@ func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
 	return f, true
 }
 
+// GroupRemedy returns what to do about a result of GroupFinding.
+func (f Finding) GroupRemedy() string {
+	switch f.Kind {
+	case Stuck:
+		return cmp.Or(f.Told, "check whether the consumers hang before you start more")
+	case Failing:
+		return "find out why the records fail before you start more consumers"
+	case OldRecords:
+		return "look at the oldest records"
+	case NoConsumers:
+		return "start a consumer, or delete the group if it is no longer used"
+	}
+	return f.Told
+}
+
 func (s *QueueState) add(kind Kind, format string, args ...any) {
 	s.Findings = append(s.Findings, Finding{Kind: kind, What: fmt.Sprintf(format, args...)})
 }

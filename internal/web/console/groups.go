@@ -84,6 +84,7 @@ func (r *request) groupsPage() error {
 		if err != nil {
 			failures = append(failures, fmt.Errorf("the lag is not known: %w", err))
 		}
+		admin.AddFindings(ctx, r.admin, found...)
 		for _, g := range found {
 			described[g.Name] = &groupView{g}
 		}
@@ -98,6 +99,7 @@ func (r *request) groupPage() error {
 	if err != nil {
 		return err
 	}
+	admin.AddFindings(r.ctx, r.admin, g)
 	clients := map[string]string{}
 	for i := range g.Members {
 		clients[g.Members[i].ID] = g.Members[i].ClientID

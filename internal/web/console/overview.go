@@ -99,6 +99,8 @@ func (r *request) health() error {
 	if queuesErr == nil { // the queues' own lines report these, with counts and links to the jobs
 		found = slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool { return f.Source == finding.DeadJobs || f.Source == finding.Failing })
 	}
+	// The lines of queues and groups report these, with links to their pages.
+	found = slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool { return f.Source == finding.Consumers })
 	r.showFindings(&view, found)
 	view.Problems = slices.Concat(view.Problems, r.queueProblems(queues, found), r.groupProblems(active.advice))
 	slices.SortStableFunc(view.Problems, func(x, y problem) int { return jobs.CompareFindings(x.Finding, y.Finding) })

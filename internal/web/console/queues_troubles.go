@@ -1,8 +1,6 @@
 package console
 
 import (
-	"cmp"
-
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/formats/setting"
@@ -33,13 +31,11 @@ func groupTrouble(a *advice.Advice) *trouble {
 func troubleOf(f jobs.Finding) trouble {
 	switch f.Kind {
 	case jobs.Stuck:
-		return trouble{f, cmp.Or(f.Told, "check whether the consumers hang before you start more"), "locked"}
-	case jobs.Failing:
-		return trouble{f, "find out why the records fail before you start more consumers", ""}
+		return trouble{f, f.GroupRemedy(), "locked"}
 	case jobs.OldRecords:
-		return trouble{f, "look at the oldest records", "ready"}
-	case jobs.NoConsumers:
-		return trouble{f, "start a consumer, or delete the group if it is no longer used", ""}
+		return trouble{f, f.GroupRemedy(), "ready"}
+	case jobs.Failing, jobs.NoConsumers:
+		return trouble{f, f.GroupRemedy(), ""}
 	case jobs.Paused:
 		return trouble{f, "resume it", ""}
 	case jobs.CutOff:

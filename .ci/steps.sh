@@ -184,7 +184,8 @@ lint_new_go() {
 # database, which changes without a commit, so it is part of neither the gate nor the full run.
 step_vulnerabilities() {
   go_program "golang.org/x/vuln/cmd/govulncheck@$govulncheck_version" "$tmp/bin"
-  "$tmp/bin/govulncheck" ./cmd/fanfold ./client/...
+  # Users with an older Go download the toolchain of go.mod, so scan that one even if this machine has a newer one.
+  GOTOOLCHAIN=$(awk '$1 == "toolchain" { print $2 }' go.mod) "$tmp/bin/govulncheck" ./cmd/fanfold ./client/...
 }
 
 # install_servers provides the servers that some tests of the ci tier start.

@@ -132,6 +132,18 @@ class PostponedAnnotations(unittest.TestCase):
         later = self.app.Later(DAY)
         self.assertEqual(self.round_trip(tasks, "takes_later", later, self.app.LaterModel(later=later)), (later, later))
 
+    def test_a_module_may_get_its_type_after_the_task(self) -> None:
+        self.execute('\nclass Dotted(BaseModel):\n    day: "model.Day"\ndef f(x: xml.Day, y: Dotted) -> date: return y.day')
+        tasks = self.define("f")
+        vars(self.app).update(xml=types.SimpleNamespace(Day=date), model=types.SimpleNamespace(Day=date))
+        self.assertEqual(self.round_trip(tasks, "f", DAY, self.app.Dotted(day=DAY)), (DAY, DAY))
+
+    @unittest.skipIf(sys.version_info < (3, 12), "older versions have no type parameters")
+    def test_a_field_may_name_a_type_parameter_of_its_class(self) -> None:
+        self.execute("\nfrom typing import Annotated\n@dataclass\nclass Id[T]:\n    n: Annotated[int, T]")
+        self.execute("\ndef f(x: Id) -> int: return x.n")
+        self.assertEqual(self.round_trip(self.define("f"), "f", self.app.Id(7)), (7, 7))
+
 
 @unittest.skipIf(sys.version_info < (3, 14), "older versions evaluate annotations at once")
 class LazyAnnotations(PostponedAnnotations):

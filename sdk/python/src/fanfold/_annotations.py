@@ -32,7 +32,11 @@ def _own_annotations(kind: type) -> dict[str, Any]:
 
 def _evaluate(annotation: object, outer: dict[str, Any], inner: dict[str, Any] | None = None) -> Any:
     holder = types.SimpleNamespace(__annotations__={"hint": annotation})
-    return typing.get_type_hints(holder, outer, inner)["hint"]
+    try:
+        # Distinct namespaces keep Python 3.10 from reusing what the same name meant in another module.
+        return typing.get_type_hints(holder, outer, inner or {})["hint"]
+    except AttributeError as error:  # such as a submodule that is imported only under TYPE_CHECKING
+        raise NameError(str(error)) from None
 
 
 def function_hint(function: Callable[..., object], annotation: object) -> Any:
@@ -49,5 +53,6 @@ def field_hint(kind: type, name: str) -> Any:
         if name in annotations:
             module = getattr(sys.modules.get(base.__module__), "__dict__", {})
             # The module's names take precedence, because in `date: date = None` the class's attribute hides the type.
-            return _evaluate(annotations[name], dict(vars(base)), module)
+            parameters = {one.__name__: one for one in getattr(base, "__type_params__", ())}
+            return _evaluate(annotations[name], dict(vars(base)), {**module, **parameters})
     return Any

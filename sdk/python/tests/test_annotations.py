@@ -133,7 +133,8 @@ class PostponedAnnotations(unittest.TestCase):
         self.assertEqual(self.round_trip(tasks, "takes_later", later, self.app.LaterModel(later=later)), (later, later))
 
     def test_a_module_may_get_its_type_after_the_task(self) -> None:
-        self.execute('\nclass Dotted(BaseModel):\n    day: "model.Day"\ndef f(x: xml.Day, y: Dotted) -> date: return y.day')
+        self.execute('\nclass Dotted(BaseModel):\n    day: "model.Day"')
+        self.execute("\ndef f(x: xml.Day, y: Dotted) -> date: return y.day")
         tasks = self.define("f")
         vars(self.app).update(xml=types.SimpleNamespace(Day=date), model=types.SimpleNamespace(Day=date))
         self.assertEqual(self.round_trip(tasks, "f", DAY, self.app.Dotted(day=DAY)), (DAY, DAY))

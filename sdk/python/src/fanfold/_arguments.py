@@ -215,7 +215,7 @@ def _pydantic(model: Any) -> Codec:
         raise Mismatch(f"this {model.__name__} would arrive changed; does it have a secret or excluded field?")
 
     if not getattr(model, "__pydantic_complete__", True):
-        # This raises NameError if a field's type is undefined, with which every job would fail. The depth keeps Pydantic
+        # This raises NameError if a field type is undefined, with which every job would fail. The depth keeps Pydantic
         # from resolving names to this function's variables.
         model.model_rebuild(_parent_namespace_depth=0)
     return Codec(encode, decode)

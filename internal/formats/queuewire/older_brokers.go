@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/formats/setting"
 )
 
 // This file has all that Go programs conclude from the text of a broker's error. It applies only to brokers that
@@ -22,7 +24,7 @@ func (f *Failure) InferCause() {
 		f.Cause = Overran
 	case wrongState && has("the job was cancelled"):
 		f.Cause = JobCancelled
-	case wrongState && (has("share.renew.acknowledge.enable") || strings.Contains(strings.ToLower(f.Text), "not enabled")):
+	case wrongState && (has(setting.Renew) || strings.Contains(strings.ToLower(f.Text), "not enabled")):
 		f.Cause = NoRenewal
 	case f.Code == kerr.PolicyViolation.Code && has("the queue is full, and would drop a waiting job"):
 		f.Cause = Full

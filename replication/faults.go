@@ -31,6 +31,11 @@ func (f nodeFaults) PeerFault(node int32) (fault raftextra.Fault, running bool) 
 	return p.fault, true
 }
 
+func (f nodeFaults) IsSound(node int32) bool {
+	fault, running := f.PeerFault(node)
+	return running && fault == raftextra.NoFault
+}
+
 func (f nodeFaults) SetParticipation(p raftextra.Participation) {
 	n := f.n
 	n.liveness.mu.Lock()
@@ -40,6 +45,7 @@ func (f nodeFaults) SetParticipation(p raftextra.Participation) {
 	n.cfg.Router.abstains.Store(abstains)
 	n.elections.post(func(e *election.Elector, now time.Time) {
 		e.Abstains = abstains
+		e.Sound = f.IsSound
 		e.Watch(now)
 	})
 	if p == raftextra.Withdrawn {

@@ -35,7 +35,7 @@ func CheckStop(ctx context.Context, c *Client, id int32) (*StopCheck, error) {
 	}
 	o := v.safety().Without(id)
 	check := &StopCheck{Node: id, Reasons: v.reasonsToWait(id, o), Risks: v.lastingHarm(o)}
-	if n.Up {
+	if n.Up || n.Outage != "" && !v.stale {
 		check.Risks = append(check.Risks, v.stoppedAlready(o)...)
 	} else if v.stale {
 		check.Risks = append(check.Risks, Finding{

@@ -43,6 +43,7 @@ type Cluster struct {
 	serves    map[int16]bool // request keys
 
 	stale       bool                           // no node was found that hears a majority and has current metadata
+	inProcess   bool                           // the client reaches other nodes only through its own
 	tellsHidden bool                           // the brokers say whether they hide topics
 	minInSync   map[string]int                 // by topic, if the brokers tell it
 	quorums     map[TopicPartition]*quorumView // what leaders say of their partitions
@@ -174,6 +175,7 @@ func (v *Cluster) gatherFenced(ctx context.Context, c *Client) error {
 		}
 	}
 	v.stale = !isWitness(resp)
+	v.inProcess = c.options.Calls != nil
 	v.hold = backupwire.HoldOf(&resp.UnknownTags)
 	for _, b := range resp.Brokers {
 		n := v.addNode(b.NodeID)

@@ -59,6 +59,9 @@ func (s *Status) judgeNodes(v *Cluster) {
 			if _, stuck := v.judgeMetadata(); stuck || len(s.Offline) > 0 {
 				fix = v.reviveAdvice("if it never comes back: fanfold cluster recover")
 			}
+			if v.inProcess { // it cannot tell a stopped node from one that is cut off
+				fix = "if it is running, find the cause with: fanfold cluster status; " + fix
+			}
 			s.problem("start it again; "+fix,
 				"node %d (%s) is down; it holds %s", n.ID, cmp.Or(n.Address, "of unknown address"), units.Plural(int64(n.Replicas), "replica"))
 			continue
@@ -205,6 +208,12 @@ func diagnose(v *Cluster) *Status {
 	s.Moving = progress.status()
 	s.Moving.measure(v)
 	s.CatchingUp = catchingUp(v, under)
+	if v.isBlind() {
+		s.BrokenLinks = []BrokenLink{}
+		s.Metadata, _ = v.judgeMetadata()
+		s.judgeOwnNodes(v)
+		return s
+	}
 	s.judgeNodes(v)
 	s.Findings = append(s.Findings, v.findings()...)
 	s.judgeLinks(v)

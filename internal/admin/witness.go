@@ -115,7 +115,7 @@ func (c *Client) describeAt(ctx context.Context, address string, req *kmsg.Descr
 
 // gatherOutages asks the nodes that the cluster does not hear whether they are running, and what is wrong with them.
 func (v *Cluster) gatherOutages(ctx context.Context, c *Client) {
-	v.eachOf(func(n *Node) bool { return !n.Up && n.Address != "" && c.options.Calls == nil }, func(n *Node) {
+	v.eachOf(func(n *Node) bool { return !n.Up && n.Address != "" && !v.inProcess }, func(n *Node) {
 		req := describeAllRequest()
 		findingwire.Ask(&req.UnknownTags)
 		resp := c.describeAt(ctx, n.Address, req)
@@ -149,4 +149,31 @@ func (v *Cluster) reviveAdvice(advice string) string {
 		return "first bring " + NodesText(ids) + " back into service"
 	}
 	return advice
+}
+
+// isBlind reports whether the view is that of a minority, although the other nodes may be working. Advice about those
+// nodes could then take the cluster down. A command line that reaches none of them is not blind, unless the node
+// that it has asked still gets their heartbeats.
+func (v *Cluster) isBlind() bool {
+	heard := 0
+	hearsay := v.inProcess
+	for _, n := range v.nodes {
+		if n.Up {
+			heard++
+		}
+		hearsay = hearsay || n.Outage != "" && len(n.reported) == 0
+	}
+	return v.stale && 2*heard <= len(v.nodes) && hearsay
+}
+
+// judgeOwnNodes is the diagnosis of a blind view. It has only what the responding nodes report about themselves.
+func (s *Status) judgeOwnNodes(v *Cluster) {
+	for _, f := range v.findings() {
+		if f.Node != nil && v.up(*f.Node) {
+			s.Findings = append(s.Findings, f)
+		}
+	}
+	s.problem("ask another node, or run fanfold cluster status where all nodes can be reached",
+		"the node that was asked has no contact with a majority, so the state of the other nodes and of the partitions is not known")
+	s.summarize([]Risk{})
 }

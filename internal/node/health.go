@@ -38,8 +38,8 @@ var (
 )
 
 // Health decides whether a node is in service. The listeners, /readyz, the findings and the elections all read that
-// decision. A node is out of service if it is cut off from the majority, or if it has withdrawn because its storage
-// has failed while the others can do its work. docs/internals/cluster.md#health explains the rules.
+// decision. A node is out of service if it is cut off from the majority, or if its storage has failed while the
+// others can do its work. docs/internals/cluster.md#health explains the rules.
 //
 // A nil Health, like that of a single node, is always in service.
 type Health struct {
@@ -56,15 +56,38 @@ type Health struct {
 	}
 }
 
+// standing says how far a node leaves its work to the others.
+type standing uint8
+
+const (
+	inService standing = iota
+	// following means that the node leads only what the others cannot lead without it.
+	following
+	// replicasOnly is following, but the node is also out of service.
+	replicasOnly
+	// withdrawn means that the node is out of service, and appears dead to the others.
+	withdrawn
+)
+
+func (s standing) participation() raftextra.Participation {
+	switch s {
+	case inService:
+		return raftextra.Participates
+	case withdrawn:
+		return raftextra.Withdrawn
+	}
+	return raftextra.Follows
+}
+
 // healthState is the result of a check. It is replaced and never changed.
 type healthState struct {
-	fault         raftextra.Fault
-	detail        error // the error behind fault, if there is one
-	participation raftextra.Participation
-	outage        error // why the node is out of service; nil if it is in service
+	fault    raftextra.Fault
+	detail   error // the error behind fault, if there is one
+	standing standing
+	outage   error // why the node is out of service; nil if it is in service
 
 	alone    time.Duration // for how long the node has reached no majority
-	differed time.Duration // for how long another participation has been called for
+	differed time.Duration // for how long another standing has been called for
 }
 
 // observation is what one check finds.
@@ -73,24 +96,24 @@ type observation struct {
 	detail error
 	cutOff bool // the node hears neither a majority of the metadata's voters nor one of all nodes
 
-	// A node is sound if it is running and reports no fault.
-	majoritySound bool // the sound other nodes are a majority of the metadata's voters
-	allSound      bool // all other nodes are sound
+	// majoritySound means that the other nodes that are running without a fault are a majority of the metadata's voters.
+	majoritySound bool
+	// needed means that the node's replicas still work, and that a partition would stop without one of them.
+	needed bool
 }
 
-// participation returns how far a node should take part in its cluster.
-func (o observation) participation() raftextra.Participation {
+// standing returns how far a node should leave its work to the others.
+func (o observation) standing() standing {
 	switch {
 	case o.fault == raftextra.NoFault, !o.majoritySound:
-		return raftextra.Participates
+		return inService
 	case o.fault == raftextra.MetadataFull:
 		// Replicas fill up together, and workers must be able to drain the queues through every node.
-		return raftextra.Follows
-	case o.fault == raftextra.MetadataFails && !o.allSound:
-		// Its partition replicas still work, and some majorities depend on them.
-		return raftextra.Participates
+		return following
+	case o.needed:
+		return replicasOnly
 	}
-	return raftextra.Withdrawn
+	return withdrawn
 }
 
 // next returns the state after one more check.
@@ -98,8 +121,8 @@ func (s healthState) next(o observation) healthState {
 	s.fault = o.fault
 	s.detail = o.detail
 	s.differed += healthInterval
-	if wanted := o.participation(); wanted == s.participation || s.differed >= settleAfter {
-		s.participation = wanted
+	if wanted := o.standing(); wanted == s.standing || s.differed >= settleAfter {
+		s.standing = wanted
 		s.differed = 0
 	}
 	s.alone += healthInterval
@@ -107,9 +130,9 @@ func (s healthState) next(o observation) healthState {
 		s.alone = 0
 	}
 	switch {
-	case s.participation == raftextra.Withdrawn && faultText[o.fault] != nil:
+	case s.standing >= replicasOnly && faultText[o.fault] != nil:
 		s.outage = faultText[o.fault]
-	case s.participation == raftextra.Withdrawn: // the fault has just ended, and remains the reason
+	case s.standing >= replicasOnly: // the fault has just ended, and remains the reason
 	case s.alone >= cutOffAfter, s.outage != nil && o.cutOff:
 		s.outage = errCutOff
 	default:
@@ -138,7 +161,7 @@ func (h *Health) Outage() error {
 // MetadataOutage is Outage for clients that can do nothing without current metadata. It also returns an error while
 // the node stays in service although its metadata store has no space.
 func (h *Health) MetadataOutage() error {
-	if h != nil && h.state.Load().participation == raftextra.Follows {
+	if h != nil && h.state.Load().standing == following {
 		return faultText[raftextra.MetadataFails]
 	}
 	return h.Outage()
@@ -180,7 +203,7 @@ func (h *Health) Silent(node int32) error {
 }
 
 func (h *Health) withdrawn() bool {
-	return h != nil && h.state.Load().participation == raftextra.Withdrawn
+	return h != nil && h.state.Load().standing == withdrawn
 }
 
 // startHealth begins to check a node that has peers.
@@ -210,23 +233,47 @@ func (h *Health) run(ctx context.Context) {
 // observe makes one check. It must not touch the disk, which may hang.
 func (h *Health) observe() observation {
 	n := h.node
+	probed := h.probe.result()
 	var o observation
-	o.fault, o.detail = h.ownFault()
+	o.fault, o.detail = h.ownFault(probed)
 	nodes := n.Image().Nodes()
-	var heard, sound, voters, soundVoters int
+	var heard, voters, soundVoters int
 	for _, other := range nodes {
-		fault, running := h.raft.PeerFault(other.ID)
-		isSound := running && fault == raftextra.NoFault
 		votes := n.metadata.Votes(other.ID)
 		heard += countIf(n.Alive(other.ID))
-		sound += countIf(isSound)
 		voters += countIf(votes)
-		soundVoters += countIf(votes && isSound)
+		soundVoters += countIf(votes && h.raft.IsSound(other.ID))
 	}
 	o.cutOff = 2*heard <= len(nodes) && !n.HearsMajority()
 	o.majoritySound = 2*soundVoters > voters
-	o.allSound = sound == len(nodes)-1
+	o.needed = o.fault != raftextra.NoFault && probed.works() && h.holdsUpMajority()
 	return o
+}
+
+// holdsUpMajority reports whether the other replicas of some partition here are too few to run it.
+func (h *Health) holdsUpMajority() bool {
+	n := h.node
+	image := n.Image()
+	sound := map[int32]bool{}
+	for _, other := range image.Nodes() {
+		sound[other.ID] = h.raft.IsSound(other.ID)
+	}
+	for t := range image.Topics() {
+		for number := range t.Partitions {
+			p := &t.Partitions[number]
+			if _, here := p.On(n.NodeID()); !here {
+				continue
+			}
+			others := 0
+			for _, r := range p.Replicas {
+				others += countIf(sound[r.Node])
+			}
+			if 2*others <= len(p.Replicas) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func countIf(condition bool) int {
@@ -237,14 +284,13 @@ func countIf(condition bool) int {
 }
 
 // ownFault returns what is wrong with the storage that the whole node depends on.
-func (h *Health) ownFault() (raftextra.Fault, error) {
-	hangs, diskErr := h.probe.result()
+func (h *Health) ownFault(probed probeResult) (raftextra.Fault, error) {
 	metadataErr := h.metadata.Failure()
 	switch {
-	case hangs || h.metadata.Hangs():
+	case probed.hangs || h.metadata.Hangs():
 		return raftextra.DiskHangs, nil
-	case diskErr != nil:
-		return raftextra.DiskFails, diskErr
+	case probed.err != nil:
+		return raftextra.DiskFails, probed.err
 	case isFull(metadataErr):
 		return raftextra.MetadataFull, metadataErr
 	case metadataErr != nil:
@@ -261,8 +307,8 @@ func (h *Health) act(before, now *healthState) {
 	if now.fault != before.fault {
 		h.raft.SetFault(now.fault)
 	}
-	if now.participation != before.participation {
-		h.raft.SetParticipation(now.participation)
+	if now.standing != before.standing {
+		h.raft.SetParticipation(now.standing.participation())
 	}
 	switch {
 	case now.outage != nil && before.outage == nil:
@@ -274,6 +320,6 @@ func (h *Health) act(before, now *healthState) {
 			f(now.outage)
 		}
 	case now.outage == nil && before.outage != nil:
-		logger.Info("this node is in service again")
+		logger.Warn("this node is in service again") // so that a log which shows the start also shows the end
 	}
 }

@@ -9,24 +9,25 @@ import (
 
 func TestHealthDecision(t *testing.T) {
 	var (
-		well     = observation{majoritySound: true, allSound: true}
+		well     = observation{majoritySound: true}
 		cutOff   = observation{cutOff: true}
-		hangs    = observation{fault: raftextra.DiskHangs, majoritySound: true, allSound: true}
+		hangs    = observation{fault: raftextra.DiskHangs, majoritySound: true}
 		allHang  = observation{fault: raftextra.DiskHangs}
-		noStore  = observation{fault: raftextra.MetadataFails, majoritySound: true, allSound: true}
-		needed   = observation{fault: raftextra.MetadataFails, majoritySound: true}
-		full     = observation{fault: raftextra.MetadataFull, majoritySound: true, allSound: true}
-		healed   = observation{cutOff: true, majoritySound: true, allSound: true} // a withdrawn node hears nobody
+		noStore  = observation{fault: raftextra.MetadataFails, majoritySound: true}
+		needed   = observation{fault: raftextra.MetadataFails, majoritySound: true, needed: true}
+		alone    = observation{fault: raftextra.MetadataFails}
+		full     = observation{fault: raftextra.MetadataFull, majoritySound: true}
+		healed   = observation{cutOff: true, majoritySound: true} // a withdrawn node hears nobody
 		hangsErr = faultText[raftextra.DiskHangs]
 	)
 	// A phase is an observation that lasts for some time, and the state at its end.
 	type phase struct {
-		seen          observation
-		lasts         time.Duration
-		participation raftextra.Participation
-		outage        error
+		seen     observation
+		lasts    time.Duration
+		standing standing
+		outage   error
 	}
-	const in, follows, withdrawn = raftextra.Participates, raftextra.Follows, raftextra.Withdrawn
+	const in, follows = inService, following
 	const almost = settleAfter - healthInterval
 	for name, phases := range map[string][]phase{
 		"a disk hangs, and recovers": {
@@ -44,17 +45,19 @@ func TestHealthDecision(t *testing.T) {
 		"cut off":                                    {{cutOff, cutOffAfter, in, errCutOff}, {well, healthInterval, in, nil}},
 		"the metadata store fails, and then another node": {
 			{noStore, settleAfter, withdrawn, faultText[raftextra.MetadataFails]},
-			{needed, settleAfter, in, nil},
+			{needed, settleAfter, replicasOnly, faultText[raftextra.MetadataFails]},
+			{alone, settleAfter, in, nil},
 		},
-		"a full disk": {{full, time.Hour, follows, nil}, {well, settleAfter, in, nil}},
+		"a slow write on a full disk": {{full, time.Hour, follows, nil}, {hangs, almost, follows, nil}},
+		"a full disk":                 {{full, time.Hour, follows, nil}, {well, settleAfter, in, nil}},
 	} {
 		var s healthState
 		for i, p := range phases {
 			for range p.lasts / healthInterval {
 				s = s.next(p.seen)
 			}
-			if s.participation != p.participation || s.outage != p.outage {
-				t.Errorf("%s, phase %d: participation %d and outage %v, want %d and %v", name, i, s.participation, s.outage, p.participation, p.outage)
+			if s.standing != p.standing || s.outage != p.outage {
+				t.Errorf("%s, phase %d: standing %d and outage %v, want %d and %v", name, i, s.standing, s.outage, p.standing, p.outage)
 			}
 		}
 	}

@@ -34,6 +34,8 @@ type Node interface {
 	// PeerFault returns the fault that another node reports. running is false if it has sent no heartbeat lately.
 	// Unlike the failure detector, this also works while one of the two nodes is withdrawn.
 	PeerFault(node int32) (fault Fault, running bool)
+	// IsSound reports whether another node is running, and reports no fault.
+	IsSound(node int32) bool
 	// SetParticipation changes how far this node takes part in its cluster.
 	SetParticipation(Participation)
 	// HangingWrites returns how many partition replicas have been waiting too long for a write, and the longest wait.

@@ -13,8 +13,8 @@ func (s *Server) Starting(waitsFor string) { s.waitsFor.Store(&waitsFor) }
 func (s *Server) Stopping() { s.stopping.Store(true) }
 
 // ready answers 200 if clients may come: the node is open and not stopping, and both it and the broker are
-// ready.
-func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
+// ready. With ?amqp, the node must also accept AMQP connections, which a full disk can prevent.
+func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 	if s.stopping.Load() {
 		writeText(w, http.StatusServiceUnavailable, "stopping")
 		return
@@ -32,6 +32,9 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	if broker := s.broker.Load(); broker != nil && err == nil {
 		err = (*broker).Ready()
 	}
+	if outage := s.amqpOutage.Load(); outage != nil && err == nil && r.URL.Query().Has("amqp") {
+		err = (*outage)()
+	}
 	if err != nil {
 		writeText(w, http.StatusServiceUnavailable, err.Error())
 		return
@@ -45,8 +48,11 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, text)
 }
 
-// SetOutage sets the function that returns why the node is out of service, or nil.
-func (s *Server) SetOutage(outage func() error) { s.outage.Store(&outage) }
+// SetOutage sets the functions that return why the node is out of service, and why it refuses AMQP connections, or nil.
+func (s *Server) SetOutage(outage, amqpOutage func() error) {
+	s.outage.Store(&outage)
+	s.amqpOutage.Store(&amqpOutage)
+}
 
 // Disconnect closes all connections, because the node has gone out of service.
 func (s *Server) Disconnect(why error) { s.server.Disconnect(why) }

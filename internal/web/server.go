@@ -51,6 +51,7 @@ type Server struct {
 	profiler   atomic.Pointer[http.Handler] // nil until SetProfiler
 	room       atomic.Pointer[func() int]   // nil until SetRoom
 	outage     atomic.Pointer[func() error] // nil until SetOutage
+	amqpOutage atomic.Pointer[func() error] // likewise
 	stopping   atomic.Bool                  // see Stopping
 	closing    chan struct{}                // see Closing
 	beginClose sync.Once

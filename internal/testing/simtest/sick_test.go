@@ -3,7 +3,9 @@
 package simtest
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,7 +14,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
@@ -48,9 +54,11 @@ func TestSickNodeAmongOtherFaults(t *testing.T) {
 }
 
 // withHealthyCluster runs a test on three nodes with HTTP, AMQP and the queue "jobs".
-func withHealthyCluster(t *testing.T, test func(c amqpCluster)) {
+func withHealthyCluster(t *testing.T, test func(c amqpCluster)) { withHealthyNodes(t, 3, test) }
+
+func withHealthyNodes(t *testing.T, nodes int, test func(c amqpCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := amqpCluster{t: t, Cluster: New(Config{Seed: 1, Nodes: 3, AMQP: true, HTTP: true})}
+		c := amqpCluster{t: t, Cluster: New(Config{Seed: 1, Nodes: nodes, AMQP: true, HTTP: true})}
 		t.Cleanup(func() {
 			c.must(c.Heal())
 			c.must(c.Close())
@@ -191,6 +199,14 @@ func TestNodeWithoutSpaceForMetadataStaysReady(t *testing.T) {
 		if client, err := c.dial(c.t.Context(), 1, full.ID); err == nil {
 			c.t.Error("a new AMQP connection is accepted, although it could not start a consumer", client.Close())
 		}
+		checker := c.NewHTTPClient(2)
+		defer checker.Close()
+		for path, want := range map[string]int{"/readyz": http.StatusOK, "/readyz?amqp": http.StatusServiceUnavailable} {
+			// The body is not JSON, which Call may report as an error.
+			if status, err := checker.Call(c.t.Context(), full.ID, http.MethodGet, path, nil, nil); status != want {
+				c.t.Errorf("%s gets %d, %v", path, status, err)
+			}
+		}
 		for _, n := range c.nodes {
 			status := c.status(n.ID)
 			if !namesProblem(status, full, "metadata store is offline") || status.Metadata.Leader < 0 || !slices.Equal(status.Metadata.Silent, []int32{full.ID}) {
@@ -262,6 +278,104 @@ func TestRecoverDiscardsNoNodeThatResponds(t *testing.T) {
 		}
 		if text := fmt.Sprint(c.status(1).Problems); strings.Contains(text, "is down") || strings.Contains(text, "cluster recover") {
 			c.t.Errorf("the problems are %s", text)
+		}
+	})
+}
+
+// createOn creates a topic whose only partition has its replicas on the given nodes.
+func (c amqpCluster) createOn(topic string, nodes ...int32) {
+	c.t.Helper()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	assignment := []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: nodes}}
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: assignment}}
+	resp, err := req.RequestWith(c.t.Context(), c.operator(1))
+	c.must(err)
+	c.must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
+	c.pass(time.Second)
+}
+
+func (c amqpCluster) wantPublish(node int32, topic string) {
+	c.t.Helper()
+	if status := c.callHTTP(node, http.MethodPost, "/v1/topics/"+topic+"/messages", "job"); status != http.StatusOK {
+		c.t.Errorf("a publish to %s gets %d", topic, status)
+	}
+}
+
+func TestSickNodeKeepsThePartitionsThatNeedIt(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.createOn("one", 3)
+		c.createOn("two", 3, 2)
+		sick := c.Node(3)
+		sick.disk.FailMetadata(syscall.EIO)
+		c.callHTTP(1, http.MethodPut, "/v1/queues/first", "{}")
+		c.pass(time.Minute)
+		if sick.Local().Ready() == nil || !namesProblem(c.status(1), sick, "its metadata store cannot be written") {
+			c.t.Errorf("the readiness is %v, and the problems are %v", sick.Local().Ready(), c.status(1).Problems)
+		}
+		for _, topic := range []string{"one", "two", "jobs"} {
+			c.wantPublish(1, topic)
+		}
+		for i := range 12 { // enough that each coordinator is needed
+			if status := c.callHTTP(2, http.MethodPut, fmt.Sprint("/v1/queues/q", i), "{}"); status != http.StatusCreated {
+				c.t.Errorf("declaring queue %d: %d", i, status)
+			}
+		}
+
+		// A disk that has stopped is of no use to any partition.
+		sick.disk.Hang()
+		c.pass(continuesWithin)
+		if c.Node(1).Local().Alive(3) {
+			c.t.Error("the node has not withdrawn")
+		}
+		if check, err := admin.CheckStop(c.t.Context(), c.operator(1), 3); err != nil || check.Safe {
+			c.t.Errorf("for the only replica of a partition, can-stop says %+v, %v", check, err)
+		}
+		if _, err := admin.PlanReplacement(c.t.Context(), c.operator(1), 3); err == nil || !strings.Contains(err.Error(), "is running") {
+			c.t.Errorf("replace says %v", err)
+		}
+	})
+}
+
+func TestPartitionIsLedAlthoughAllItsNodesAreFull(t *testing.T) {
+	withHealthyNodes(t, 7, func(c amqpCluster) {
+		quorum := c.status(1).Metadata
+		var full []int32
+		for _, n := range c.nodes {
+			if !slices.Contains(quorum.Voters[1:], n.ID) && len(full) < 3 {
+				full = append(full, n.ID)
+			}
+		}
+		c.createOn("full", full...)
+		for _, id := range full {
+			c.Node(id).disk.FailMetadata(syscall.ENOSPC)
+		}
+		c.callHTTP(quorum.Voters[1], http.MethodPut, "/v1/queues/first", "{}")
+		c.pass(sickAfter)
+		if node.HealthOf(c.Node(full[0]).Local()).MetadataOutage() == nil {
+			c.t.Fatal("the nodes do not abstain, so this test shows nothing")
+		}
+		c.wantPublish(quorum.Voters[1], "full")
+	})
+}
+
+// The command line reaches only the withdrawn node, which still gets the heartbeats of the others.
+func TestWithdrawnNodeBlamesNoOthers(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.Node(3).disk.Hang()
+		c.pass(sickAfter)
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address != c.Address(3) {
+				return nil, syscall.EHOSTUNREACH
+			}
+			return c.ClientHost(1).Dialer()(ctx, network, address)
+		}
+		client, err := admin.Connect(c.t.Context(), admin.Options{Brokers: []string{c.Address(3)}, Timeout: 30 * time.Second, Version: "test", Dial: dial})
+		c.must(err)
+		defer client.Close()
+		status, err := admin.CheckCluster(c.t.Context(), client)
+		c.must(err)
+		if !namesProblem(status, c.Node(3), "its disk does not respond") || namesProblem(status, c.Node(1), "") || strings.Contains(fmt.Sprint(status.Problems), "cluster recover") {
+			c.t.Errorf("the problems are %v", status.Problems)
 		}
 	})
 }

@@ -158,6 +158,8 @@ type Elector struct {
 	Retiring bool // this node is about to stop, so its replicas do not stand
 	Abstains bool // this node has a fault, so it leads nothing that the other voters can lead without it
 	Opening  bool // this node does not serve clients yet, so others stand first
+	// Sound reports whether another node is running without a fault. It is called only while Abstains is set.
+	Sound func(node int32) bool
 	// RaisedBy is how much a restore has added to the terms, if all copies run. It is mostly 0.
 	RaisedBy uint64
 
@@ -436,9 +438,20 @@ func (e *Elector) Watch(now time.Time) {
 	}
 }
 
-// abstainsFrom reports whether this node leaves a group to its other voters. One other voter is no majority, and
-// could not be elected if this replica has more entries.
-func (e *Elector) abstainsFrom(v View) bool { return e.Abstains && len(v.Voters) > 2 }
+// abstainsFrom reports whether this node leaves a group to its sound voters. They must be a majority, because otherwise
+// none of them could be elected if the faulty replicas have more entries.
+func (e *Elector) abstainsFrom(v View) bool {
+	if !e.Abstains {
+		return false
+	}
+	sound := 0
+	for _, node := range v.Voters {
+		if node != e.self && e.Sound(node) {
+			sound++
+		}
+	}
+	return sound >= Majority(len(v.Voters))
+}
 
 // own returns the report about this node's replica.
 func (e *Elector) own(s *seat, v View, ok bool, now time.Time) Report {

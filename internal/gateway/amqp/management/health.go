@@ -40,7 +40,12 @@ func (r *request) aliveness() error {
 	if _, err := r.listed(); err != nil {
 		return err
 	}
-	return check(func(r *request) error { return cmp.Or(r.hasNoAlarm(), r.service.Recent(r.http.Context())) })(r)
+	return check(func(r *request) error {
+		if err := r.hasNoAlarm(); err != nil { // Recent would wait for its timeout
+			return err
+		}
+		return r.service.Recent(r.http.Context())
+	})(r)
 }
 
 // listeners returns the ports of AMQP and of this API, by RabbitMQ's names of their protocols.

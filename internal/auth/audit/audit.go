@@ -1,8 +1,11 @@
-// Package audit writes who did what to a file, one JSON object a line. It starts no goroutines.
+// Package audit writes who did what to a file, one JSON object a line.
 //
 // When the file reaches its size limit, it is renamed to FILE.1 and replaces the previous one.
 // Anybody can cause logins and refusals, so their sustained rate is limited to 100 entries a
 // second, and a line says how many were dropped. Changes are always written.
+//
+// A goroutine runs while there are entries to write, and Close waits for it. So a disk that hangs does not prevent
+// logins, which an operator needs to examine the node.
 package audit
 
 import (
@@ -13,6 +16,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 )
@@ -50,20 +54,42 @@ const (
 	maxText   = 256 // bytes of a text that a client has sent
 )
 
+const (
+	// patience is how long Write waits for the file. After that, entries are queued until the file responds again.
+	patience = time.Second
+	// maxQueued is the number of queued entries from which logins and refusals are omitted, and changes wait.
+	maxQueued = 1000
+)
+
+// queued is an entry that is not in the file yet.
+type queued struct {
+	entry   Entry
+	written chan struct{}
+}
+
 // Log is an open file. A nil Log takes entries and does nothing.
 type Log struct {
 	path     string
 	maxBytes int64
 	errors   *slog.Logger
 
+	writer  sync.WaitGroup
+	stalled atomic.Bool // a write has taken longer than patience, and none has returned since
+
+	// mu is never held during a call to the file system.
 	mu struct {
+		sync.Mutex
+		queue   []queued // the writer runs while it is not empty, and is writing the first entry
+		room    float64  // so many entries may come now
+		refill  time.Time
+		omitted int
+	}
+
+	out struct {
 		sync.Mutex
 		file    *os.File
 		size    int64
-		endless bool    // no regular file, such as /dev/stdout: it has no size, and stays in its place
-		room    float64 // so many entries may come now
-		refill  time.Time
-		omitted int
+		endless bool // no regular file, such as /dev/stdout: it has no size, and stays in its place
 		failing bool
 	}
 }
@@ -87,7 +113,7 @@ func (l *Log) open() error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	l.mu.file, l.mu.size, l.mu.endless = f, info.Size(), !info.Mode().IsRegular()
+	l.out.file, l.out.size, l.out.endless = f, info.Size(), !info.Mode().IsRegular()
 	return nil
 }
 
@@ -96,34 +122,80 @@ func (l *Log) Close() error {
 	if l == nil {
 		return nil
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.file == nil {
+	l.writer.Wait()
+	l.out.Lock()
+	defer l.out.Unlock()
+	if l.out.file == nil {
 		return nil
 	}
-	err := l.mu.file.Close()
-	l.mu.file = nil
+	err := l.out.file.Close()
+	l.out.file = nil
 	return err
 }
 
-// Write adds an entry, and sets its time.
+// Write adds an entry, and sets its time. It returns when the entry is in the file, unless the file does not respond.
 func (l *Log) Write(e Entry) {
 	if l == nil {
 		return
 	}
+	for _, text := range []*string{&e.Principal, &e.Client, &e.Resource, &e.Detail, &e.Error} {
+		*text = clip(*text)
+	}
+	written, full := l.submit(e)
+	switch {
+	case written == nil:
+	case full:
+		<-written
+	case !l.stalled.Load():
+		select {
+		case <-written:
+		case <-time.After(patience):
+			l.stalled.Store(true)
+		}
+	}
+}
+
+// submit queues an entry. written is nil if the entry is omitted, and full reports whether the queue was at its limit.
+func (l *Log) submit(e Entry) (written <-chan struct{}, full bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := time.Now().UTC()
-	if e.Event != Change && !l.admit(now) {
+	e.Time = time.Now().UTC()
+	full = len(l.mu.queue) >= maxQueued
+	if e.Event != Change && (full || !l.admit(e.Time)) {
 		l.mu.omitted++
-		return
+		return nil, full
 	}
 	if l.mu.omitted > 0 {
-		l.line(Entry{Time: now, Event: Omitted, Omitted: l.mu.omitted})
+		l.enqueue(Entry{Time: e.Time, Event: Omitted, Omitted: l.mu.omitted})
 		l.mu.omitted = 0
 	}
-	e.Time = now
-	l.line(e)
+	return l.enqueue(e), full
+}
+
+// enqueue starts the writer if necessary. The caller holds mu.
+func (l *Log) enqueue(e Entry) (written <-chan struct{}) {
+	q := queued{e, make(chan struct{})}
+	l.mu.queue = append(l.mu.queue, q)
+	if len(l.mu.queue) == 1 {
+		l.writer.Go(func() { l.drain(q) })
+	}
+	return q.written
+}
+
+// drain writes the queue's entries, beginning with the first one, until the queue is empty.
+func (l *Log) drain(first queued) {
+	for more := true; more; {
+		l.line(first.entry)
+		l.stalled.Store(false)
+		close(first.written)
+		l.mu.Lock()
+		l.mu.queue = l.mu.queue[1:]
+		more = len(l.mu.queue) > 0
+		if more {
+			first = l.mu.queue[0]
+		}
+		l.mu.Unlock()
+	}
 }
 
 // admit reports whether there is room for one more entry. The caller holds mu.
@@ -138,36 +210,34 @@ func (l *Log) admit(now time.Time) bool {
 }
 
 // line writes an entry. A write error is logged once, and again only after a write has succeeded.
-// The caller holds mu.
 func (l *Log) line(e Entry) {
-	for _, text := range []*string{&e.Principal, &e.Client, &e.Resource, &e.Detail, &e.Error} {
-		*text = clip(*text)
-	}
+	l.out.Lock()
+	defer l.out.Unlock()
 	b, err := json.Marshal(e)
 	if err == nil {
 		err = l.put(append(b, '\n'))
 	}
-	if err != nil && !l.mu.failing {
+	if err != nil && !l.out.failing {
 		l.errors.Error("the audit log cannot be written, and what happens is missing there", "file", l.path, "error", err)
 	}
-	l.mu.failing = err != nil
+	l.out.failing = err != nil
 }
 
 func (l *Log) put(b []byte) error {
-	if l.mu.file != nil && !l.mu.endless && l.mu.size > 0 && l.mu.size+int64(len(b)) > l.maxBytes {
-		err := l.mu.file.Close()
-		l.mu.file = nil
+	if l.out.file != nil && !l.out.endless && l.out.size > 0 && l.out.size+int64(len(b)) > l.maxBytes {
+		err := l.out.file.Close()
+		l.out.file = nil
 		if err := errors.Join(err, os.Rename(l.path, l.path+".1")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	if l.mu.file == nil {
+	if l.out.file == nil {
 		if err := l.open(); err != nil {
 			return err
 		}
 	}
-	n, err := l.mu.file.Write(b)
-	l.mu.size += int64(n)
+	n, err := l.out.file.Write(b)
+	l.out.size += int64(n)
 	return err
 }
 

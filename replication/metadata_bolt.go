@@ -83,7 +83,7 @@ func openBolt(path string) (bolt MetadataStore, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s := checkedStore{plain}
+	s := checkedStore{&preloadedStore{MetadataStore: plain, path: path}}
 	if err := s.check(); err != nil {
 		_ = plain.Close() // nothing was written
 		return nil, fmt.Errorf("file is damaged: %w", err)

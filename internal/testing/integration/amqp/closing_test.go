@@ -4,6 +4,7 @@ package amqp_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509/pkix"
 	"errors"
@@ -12,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	rabbit "github.com/rabbitmq/amqp091-go"
 
 	"github.com/fanfold/fanfold/internal/formats/amqp/frame"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
@@ -32,7 +35,6 @@ func TestInputIsDroppedUntilTheClientHasClosed(t *testing.T) {
 			sent []byte
 			last frame.Method
 		}{
-			"the client closes": {closes, frame.ConnectionCloseOk},
 			"the broker closes": {append(bytes.Clone(wrong), amqpwire.Method(frame.ConnectionCloseOk).End()...), frame.ConnectionClose},
 			"both close":        {append(bytes.Clone(wrong), closes...), frame.ConnectionCloseOk},
 		} {
@@ -59,6 +61,53 @@ func TestInputIsDroppedUntilTheClientHasClosed(t *testing.T) {
 			}
 			must(t, socket.Close())
 		}
+	}
+}
+
+// amqp091-go reads on after close-ok. If the stream ends before the client has closed its socket, it reports an error
+// for an orderly close.
+func TestTheClientClosesFirstAfterCloseOk(t *testing.T) {
+	t.Parallel()
+	secured := map[string]string{"amqp.ssl.keystore.location": certtest.NewAuthority(t).Issue(t, pkix.Name{CommonName: "localhost"})}
+	for name, settings := range map[string]map[string]string{"plain": nil, "TLS": secured} {
+		t.Run(name, func(t *testing.T) {
+			address := openNode(t, settings).AMQP.Addr().String()
+			dial := func(network, address string) (net.Conn, error) {
+				if settings == nil {
+					return net.Dial(network, address)
+				}
+				return tls.Dial(network, address, &tls.Config{InsecureSkipVerify: true})
+			}
+			for range 20 {
+				conn, err := rabbit.DialConfig("amqp://guest:guest@"+address, rabbit.Config{Dial: dial})
+				must(t, err)
+				closed := conn.NotifyClose(make(chan *rabbit.Error, 1))
+				must(t, conn.Close())
+				if err := <-closed; err != nil {
+					t.Fatalf("amqp091-go reports an orderly close as %v", err)
+				}
+			}
+
+			// The library can win that race, so a client that keeps its socket open checks the cause.
+			nc, err := dial("tcp", address)
+			must(t, err)
+			client := amqpwire.New(nc)
+			defer client.Close()
+			must(t, client.Open(t.Context(), 0))
+			began := time.Now()
+			must(t, client.Do(t.Context(), amqpwire.Method(frame.ConnectionClose).Uint16(200).Short("").Uint32(0)))
+			inTime := func() bool { return time.Since(began) < 4*time.Second } // later the broker may give up
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			defer cancel()
+			if _, err := client.Await(ctx); err == io.EOF && inTime() {
+				t.Fatal("the broker has ended the stream after close-ok")
+			}
+			for range 20 {
+				if _, err := nc.Write(bytes.Repeat(amqpwire.Ack(1).End(), 1000)); err != nil && inTime() {
+					t.Fatalf("input after close-ok is not dropped: %v", err)
+				}
+			}
+		})
 	}
 }
 

@@ -288,30 +288,18 @@ func (d *ownDisk) mountAgain() {
 	}
 }
 
-// hang lets everything that is written wait from now on (FIFREEZE), until goOn.
+// hang lets everything that is written wait from now on, until goOn.
 func (d *ownDisk) hang() {
 	d.t.Helper()
-	const freeze = 0xc0045877
-	if err := d.ioctl(freeze); err != nil {
+	if err := disktest.Freeze(d.dir); err != nil {
 		d.t.Skipf("the file system cannot be made to hang: %v", err)
 	}
-	d.t.Cleanup(func() { _ = d.ioctl(thaw) })
+	d.t.Cleanup(func() { _ = disktest.Thaw(d.dir) })
 }
 
 func (d *ownDisk) goOn() {
 	d.t.Helper()
-	if err := d.ioctl(thaw); err != nil {
+	if err := disktest.Thaw(d.dir); err != nil {
 		d.t.Fatal(err)
 	}
-}
-
-const thaw = 0xc0045878 // FITHAW
-
-func (d *ownDisk) ioctl(request uint) error {
-	dir, err := os.Open(d.dir)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return unix.IoctlSetInt(int(dir.Fd()), request, 0)
 }

@@ -97,12 +97,45 @@ func Unmount(t testing.TB, at string) {
 // was not synced is gone when it is mounted again.
 func ShutDown(at string) error {
 	const shutdown, withoutLogFlush = 0x8004587d, 2
+	return ioctl(at, shutdown, withoutLogFlush)
+}
+
+// Freeze makes every write to a file system wait until Thaw (FIFREEZE). A process that waits cannot be killed.
+func Freeze(at string) error { return ioctl(at, 0xc0045877, 0) }
+
+// Thaw ends a Freeze (FITHAW).
+func Thaw(at string) error { return ioctl(at, 0xc0045878, 0) }
+
+func ioctl(at string, request uint, value int) error {
 	dir, err := os.Open(at)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	return unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, withoutLogFlush)
+	return unix.IoctlSetPointerInt(int(dir.Fd()), request, value)
+}
+
+// SetImmutable makes every write to a file on ext4 fail, also through descriptors that are already open, or allows
+// writes again.
+func SetImmutable(file string, immutable bool) error {
+	if immutable {
+		return tool("chattr", "+i", file)
+	}
+	return tool("chattr", "-i", file)
+}
+
+// Stallable mounts an ext4 file system whose device can hang, for the duration of the test. Its image is a file in
+// a second file system, backing. After Freeze(backing), writes still reach the page cache, but no sync returns.
+func Stallable(t testing.TB) (dir, backing string) {
+	t.Helper()
+	backing = Ext4(t, MaxBytes)
+	image := filepath.Join(backing, "image")
+	if err := MakeImage(image, MaxBytes/2); err != nil {
+		t.Fatal(err)
+	}
+	dir = filepath.Join(t.TempDir(), "disk")
+	mountOrSkip(t, dir, func() error { return MountImage(image, dir) })
+	return dir, backing
 }
 
 // Fill writes a file until the disk is full, and returns its path. Remove the file to get

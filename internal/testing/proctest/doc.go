@@ -18,5 +18,7 @@
 // sent, in one direction or both. They own one goroutine for each proxy and five for each
 // connection. Close waits for all of them.
 //
+// A [Network] puts processes into network namespaces, and loses the packets between them. It needs root.
+//
 // [ReleaseBinary] builds the program of an earlier release from the history of git.
 package proctest

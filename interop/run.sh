@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 export FANFOLD_TIER=${FANFOLD_TIER:-quick} INTEROP_BROKER=${INTEROP_BROKER:-fanfold}
-flags=(-count=1 -timeout 40m)
+flags=(-count=1 -timeout 55m)
 while [ $# -gt 0 ]; do
   case $1 in
   --quick) FANFOLD_TIER=quick ;;

@@ -49,6 +49,7 @@ public final class Driver {
                 case "member" -> new Member(d).run();
                 case "share" -> new Share(d).run();
                 case "transact" -> new Transact(d).run();
+                case "steady" -> new Steady(d).run();
                 case "wordcount" -> new WordCount(d).run();
                 default -> throw new IllegalArgumentException("no verb " + args[0]);
             }

@@ -94,10 +94,8 @@ const leastSamples = 20
 // growthOf returns the growth of a node in a run of that length: of all measures if the node was to live
 // through the second half, and else of its disk. The error says why the samples prove nothing.
 func growthOf(samples []sample, length time.Duration, lives bool) (all []growth, err error) {
-	between := func(from, to time.Duration) []sample {
-		return slices.DeleteFunc(slices.Clone(samples), func(s sample) bool { return s.at < from || s.at > to })
-	}
-	first, last := between(length/2, length*2/3), between(length*5/6, length)
+	first := samplesBetween(samples, length/2, length*2/3)
+	last := samplesBetween(samples, length*5/6, length)
 	switch {
 	case len(first) == 0 || len(last) == 0:
 		return nil, errors.New("it has no samples")
@@ -112,6 +110,10 @@ func growthOf(samples []sample, length time.Duration, lives bool) (all []growth,
 		}
 	}
 	return all, err
+}
+
+func samplesBetween(samples []sample, from, to time.Duration) []sample {
+	return slices.DeleteFunc(slices.Clone(samples), func(s sample) bool { return s.at < from || s.at > to })
 }
 
 func medianOf(samples []sample, measure int) int64 {
@@ -194,6 +196,28 @@ func (s *soak) checkGrowth(length time.Duration) {
 		}
 	}
 	s.keep("samples", table)
+	s.t.Logf("figures: node %d over time:\n%s", survivor, overTime(s.samples[survivor-1], length))
+}
+
+// overTime returns a Markdown table with the medians of each sixth of a run.
+func overTime(samples []sample, length time.Duration) string {
+	text := "| minutes |"
+	for _, rule := range growthRules {
+		text += " " + rule.name + " |"
+	}
+	text += "\n|---|" + strings.Repeat("---|", measures)
+	step := length / 6
+	for from := time.Duration(0); from+step <= length; from += step {
+		part := samplesBetween(samples, from, from+step)
+		if len(part) == 0 {
+			continue
+		}
+		text += fmt.Sprintf("\n| %.0f to %.0f |", from.Minutes(), (from + step).Minutes())
+		for m := range growthRules {
+			text += " " + showMeasure(m, medianOf(part, m)) + " |"
+		}
+	}
+	return text
 }
 
 // sample measures all nodes.

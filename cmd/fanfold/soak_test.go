@@ -51,10 +51,11 @@ var soakSettings = []string{
 	"transactional.id.expiration.ms=120000", "transaction.remove.expired.transaction.cleanup.interval.ms=10000",
 	"offsets.retention.minutes=2", "offsets.retention.check.interval.ms=10000",
 	fmt.Sprint("group.share.session.timeout.ms=", soakSession.Milliseconds()), "group.share.heartbeat.interval.ms=1000",
+	"push.allowed.hosts=127.0.0.1", "sns.http.allowed.hosts=127.0.0.1",
 }
 
 // TestSoak runs three secured nodes for an hour, under a steady load of all four protocols, with the Go library,
-// schedules, backups and a tiered topic. Nodes are restarted, killed and silent, leaders and coordinators move, and topics get more
+// tasks and their results, a push queue, SNS, schedules, backups and a tiered topic. Nodes are restarted, killed and silent, leaders and coordinators move, and topics get more
 // partitions. Nothing may be lost, everything must make progress all the time, and nothing may grow in the second half. bench/README.md describes it.
 func TestSoak(t *testing.T) {
 	longtest.OnlyLong(t, "it takes an hour")
@@ -65,6 +66,8 @@ func TestSoak(t *testing.T) {
 	s := newSoak(t, longtest.Seed(t))
 	logs, queues := s.beginLogs(), s.beginQueues()
 	library := s.beginLibrary()
+	s.beginTasks()
+	webhooks := s.beginWebhooks()
 	archive, schedules := s.beginArchive(), s.beginSchedules()
 	backups := s.beginBackups(min(length/8, 2*time.Minute), archive, schedules)
 	s.client(s.browse)
@@ -75,6 +78,7 @@ func TestSoak(t *testing.T) {
 	logs.end(length)
 	queues.end()
 	library.end()
+	webhooks.end()
 	schedules.end()
 	archive.end()
 	backups.end()

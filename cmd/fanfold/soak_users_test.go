@@ -36,15 +36,18 @@ func soakRights() map[string][]string {
 	const replies = "create topic amq.gen-*" // each AMQP connection declares such a queue
 	rights := map[string][]string{
 		"publisher": {replies}, "worker": {replies, "--producer " + libload.Invoices},
-		"operator":  {replies, "read topic amq.fanout", "write topic dead-*", "write topic " + libload.Prefix + "dead", "write,delete topic passing-*", "delete topic dlq.passing-*"},
-		"streamer":  {"read,write topic " + plainTopic},
-		"member":    {"read,write topic " + groupTopic, "read group eager", "read group cooperative", "read group static", "read group consumer"},
-		"copier":    {"read,write topic " + copyFrom, "read,write topic " + copyTo, "read group " + copyGroup, "write transactional-id copier-*"},
-		"visitor":   {"read,write topic " + visitsTopic, "read group visitor-*", "write transactional-id visitor-*"},
-		"scheduler": {"read,write topic " + ticksQueue},
-		"archivist": {"read,write topic " + archiveTopic},
-		"backup":    {"alter cluster"},
-		"viewer":    {"describe cluster", "read,describe-configs topic *", "describe,describe-configs group *", "describe transactional-id *"},
+		"operator":    {replies, "read topic amq.fanout", "write topic dead-*", "write topic " + libload.Prefix + "dead", "write,delete topic passing-*", "delete topic dlq.passing-*"},
+		"streamer":    {"read,write topic " + plainTopic},
+		"member":      {"read,write topic " + groupTopic, "read group eager", "read group cooperative", "read group static", "read group consumer"},
+		"copier":      {"read,write topic " + copyFrom, "read,write topic " + copyTo, "read group " + copyGroup, "write transactional-id copier-*"},
+		"visitor":     {"read,write topic " + visitsTopic, "read group visitor-*", "write transactional-id visitor-*"},
+		"notifier":    {"create,read,write topic " + eventsTopic, "write topic " + pushQueue},
+		"task-caller": {"--producer " + doubleTask.Queue, "--observer " + doubleTask.Queue},
+		"task-worker": {"--worker " + doubleTask.Queue},
+		"scheduler":   {"read,write topic " + ticksQueue},
+		"archivist":   {"read,write topic " + archiveTopic},
+		"backup":      {"alter cluster"},
+		"viewer":      {"describe cluster", "read,describe-configs topic *", "describe,describe-configs group *", "describe transactional-id *"},
 	}
 	for _, queues := range []string{"kafka", "http*", "sqs*", "amqp", "dead-*", passingPrefix + "*", libload.Prefix + "*"} {
 		rights["operator"] = append(rights["operator"], "--operator "+queues)

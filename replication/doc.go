@@ -100,7 +100,7 @@
 //
 // A Node has a ticker and one goroutine that finds out whether the node still leads
 // (confirms). A few more serve or await parts of logs, one for each request. One keeps the
-// table of leaders. If there are peers, it also has one goroutine each
+// table of leaders, and one gives turns to changes of replicas. If there are peers, it also has one goroutine each
 //
 //   - to send heartbeats and check who is heard (detector);
 //   - to pass on what that finds;

@@ -151,7 +151,9 @@ type Group struct {
 		committed   bool               // that configuration is committed
 		target      []string           // server ids of the wanted replicas; empty: keep the ones that there are
 		preferred   []int32            // their nodes
-		moving      bool               // servers and target differ
+		moving      bool               // servers and target differ, and this replica has a turn
+		queued      bool               // the group is in the queue of moveTurns
+		hasTurn     bool               // moveTurns lets it change its replicas
 		changing    bool               // a change of the configuration is on its way
 		holding     bool               // leadership is being handed over, so nothing goes to raft
 		progress    map[raft.ServerID]*progress

@@ -33,7 +33,7 @@ const rollCallTime = 500 * time.Millisecond
 //     on without them.
 //   - A leader that has to go hands over first.
 //
-// It may be called on every replica, at any time and repeatedly.
+// A node works on only a few such changes at a time. SetReplicas may be called on every replica, at any time and repeatedly.
 func (g *Group) SetReplicas(ids []string) {
 	g.mu.Lock()
 	g.mu.target = slices.Clone(ids)
@@ -171,8 +171,11 @@ func (g *Group) removes() bool {
 	return g.mu.term != 0 && g.mu.committed && nextMove(g.mu.servers, g.mu.target).kind == moveRemove
 }
 
-// moveOn takes the next step, if this replica leads and no step is under way.
+// moveOn takes the next step, if this replica leads, it has a turn, and no step is under way.
 func (g *Group) moveOn(ctx context.Context, r *raft.Raft) {
+	if !g.mayMove() {
+		return
+	}
 	var follows map[raft.ServerID]bool
 	if g.removes() {
 		follows = g.following()

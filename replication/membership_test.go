@@ -4,6 +4,7 @@ package replication
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -114,5 +115,46 @@ func TestClusterGrowsPastTwoVoters(t *testing.T) {
 		c.aim(id, ids)
 		c.until(time.Minute, "three replicas", c.settledAs(id, ids))
 		c.put(id)
+	})
+}
+
+// Moves to a node that is down, and to one that never opens its replicas, are ahead in the queue of the moves that can finish.
+func TestMovesTakeTurns(t *testing.T) {
+	const each, dead, useless, healthy = 3 * movesAtOnce, 2, 3, 4
+	inCluster(t, 4, func(t *testing.T, c *testCluster) {
+		for n := range 3 * each {
+			c.groups = append(c.groups, clusterGroup{id: GroupID{Topic: [16]byte{1}, Partition: int32(n)}, replicas: []int32{1}})
+		}
+		c.startAll()
+		c.awaitLeaders(time.Second, -1)
+		c.kill(dead, false)
+		leader := c.nodes[1]
+		c.until(time.Minute, "the node is suspected", func() bool { return leader.node.suspected(dead) })
+		target := func(n int) []string { return []string{"1-1", fmt.Sprint(dead+n/each, "-1")} }
+		for n, g := range c.groups {
+			if dead+n/each == healthy {
+				c.open(c.nodes[healthy], g)
+			}
+		}
+		for n, g := range c.groups {
+			leader.parts[g.id].group.SetReplicas(target(n))
+		}
+		// The useless node may hold all turns once, because its moves came first.
+		c.until(turnLasts+5*time.Second, "the possible moves are done", func() bool {
+			var begun [healthy + 1]int
+			done := 0
+			for n, g := range c.groups {
+				group := leader.parts[g.id].group
+				if list, _ := group.Replicas(); group.SettledAs(target(n)) {
+					done++
+				} else if len(list) > 1 && !list[1].Voter {
+					begun[dead+n/each]++
+				}
+			}
+			if begun[dead] > 0 || begun[useless] > 2*movesAtOnce || begun[healthy] > 2*movesAtOnce {
+				t.Fatalf("the unfinished moves that have begun are %v, by node", begun)
+			}
+			return done == each
+		})
 	})
 }

@@ -94,6 +94,7 @@ type Node struct {
 	elections  *elections // nil: there are no peers
 	stats      *stats
 	installs   *installs
+	moves      moveTurns
 	awaited    atomic.Int64        // requests of all groups that are stored and not committed yet
 	writing    atomic.Int64        // replicas that wait for their disks
 	holding    atomic.Pointer[Cut] // no group gives raft a proposal; mostly nil
@@ -148,12 +149,14 @@ func OpenNode(cfg NodeConfig) (*Node, error) {
 	n.leaders = newLeaders(n)
 	n.confirms = newConfirms(n)
 	n.noticesDue = make(chan struct{}, 1)
+	n.moves.due = make(chan struct{}, 1)
 	n.installs = newInstalls(n, cfg.CatchupBytesPerSecond)
 	ctx, stop := context.WithCancel(context.Background())
 	n.stop = stop
 	n.done.Go(func() { n.tick(ctx) })
 	n.done.Go(func() { n.leaders.run(ctx) })
 	n.done.Go(func() { n.confirms.run(ctx) })
+	n.done.Go(func() { n.moves.run(ctx) })
 	if cfg.Router != nil {
 		n.elections = newElections(n)
 		cfg.Router.liveness.Store(n.liveness)

@@ -143,7 +143,17 @@ func (g *Group) pauseFetching(ctx context.Context, pause time.Duration) bool {
 // missing from that number is not throttled.
 func (g *Group) SetMinInSync(replicas int) { g.minInSync.Store(int64(replicas)) }
 
-// pace waits until bytes may be sent to a replica that is far behind.
+// isPaced reports whether the limit on copying applies to entries for a replica. It applies to everything for a replica
+// without a vote, and to committed entries for a voter that is not in sync, however little the replica lacks. Otherwise
+// many small partitions together would exceed the limit.
+func (g *Group) isPaced(id raft.ServerID, committed bool) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p := g.mu.progress[id]
+	return !g.isVoter(id) || committed && p != nil && !p.inSync
+}
+
+// pace waits until bytes may be sent to a replica that is catching up.
 func (g *Group) pace(ctx context.Context, node int32, l *laggard, bytes int) error {
 	return l.pacer.wait(ctx, g.node.installs.send, bytes, func() (demand, bool) { return g.demand(node), true })
 }

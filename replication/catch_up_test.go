@@ -108,14 +108,14 @@ func follower(leader *testReplica, node int32) Replica {
 	return list[slices.IndexFunc(list, func(r Replica) bool { return r.Node == node })]
 }
 
-// farBehind returns a group that node 1 leads, and of which node 3 lacks more than farBytes by that many MiB.
+// farBehind returns a group that node 1 leads, and of which node 3 lacks that many MiB.
 func farBehind(c *testCluster, mib int) (GroupID, *testReplica) {
 	id := c.oneGroup(3)
 	c.put(id)
 	c.stop(3)
 	rep := c.nodes[1].parts[id]
 	rep.nextID = 1 << 20
-	for range farBytes>>20 + mib {
+	for range mib {
 		if _, err := rep.put(1 << 20); err != nil {
 			c.t.Fatal(err)
 		}
@@ -127,16 +127,16 @@ func farBehind(c *testCluster, mib int) (GroupID, *testReplica) {
 func TestReturningReplicaGainsOnFasterWriters(t *testing.T) {
 	longtest.FromCI(t, "it replicates many large entries")
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
-		_, rep := farBehind(c, 12)
+		_, rep := farBehind(c, 24)
 		defer writeSteadily(c, rep, 1<<19, 500*time.Millisecond)()
 		c.start(3)
-		<-time.After(2 * rateWindow)
+		<-time.After(3 * rateWindow) // its first request was made while it was still in sync
 		const written = 1 << 20 // a second, which is 50 times the limit
 		got := follower(rep, 3).CatchUp
-		if got.Bytes < farBytes || got.Rate < written || got.Rate > 3*written/2 || got.Gain < written/8 || got.Gain > written/2 {
+		if got.Bytes < 8<<20 || got.Rate < written || got.Rate > 3*written/2 || got.Gain < written/8 || got.Gain > written/2 {
 			t.Errorf("it gets on with %+v", got)
 		}
-		c.until(time.Minute, "caught up", func() bool { return time.Since(follower(rep, 3).CaughtUp) < closeLag })
+		c.until(2*time.Minute, "caught up", func() bool { return time.Since(follower(rep, 3).CaughtUp) < closeLag })
 	})
 }
 
@@ -146,7 +146,7 @@ func TestNeededReplicaIsNotThrottled(t *testing.T) {
 		id, rep := farBehind(c, 12)
 		c.start(3)
 		<-time.After(2 * rateWindow)
-		if got := follower(rep, 3).CatchUp; got.Bytes < farBytes || got.Rate < 15_000 || got.Rate > 25_000 {
+		if got := follower(rep, 3).CatchUp; got.Bytes < 8<<20 || got.Rate < 15_000 || got.Rate > 25_000 {
 			t.Errorf("while it is not needed, it gets on with %+v", got)
 		}
 		c.kill(2, false)
@@ -227,6 +227,7 @@ func TestFetchingReplicaGains(t *testing.T) {
 				defer stop()
 				c.until(10*time.Second, "fetched", func() bool { return !fetching() })
 				stop()
+				c.replica(leader).node.SetCatchupRates(0, 0) // the limit also applies to the entries after the segments
 				c.awaitSame(10*time.Second, away)
 			})
 		})
@@ -267,4 +268,36 @@ func TestSlowFetchReachesItsLimit(t *testing.T) {
 		c.run(away, true)
 		c.awaitSame(allowed+allowed/10, away)
 	})
+}
+
+// The limit depends on a replica's role, so that many small partitions cannot exceed it.
+func TestSmallCopiesAreThrottled(t *testing.T) {
+	const rate, size = 20_000, 200_000
+	for _, role := range []string{"new", "returning"} {
+		t.Run(role, func(t *testing.T) {
+			inCluster(t, 3, func(t *testing.T, c *testCluster) {
+				ids := []string{"1-1", "2-1", "3-1"}
+				id := c.oneGroup(map[string]int{"new": 2, "returning": 3}[role])
+				c.put(id)
+				c.stop(3)
+				rep := c.nodes[c.leader(id)].parts[id]
+				rep.nextID = 1 << 20
+				for range 10 {
+					rep.mustPut(size / 10)
+				}
+				rep.node.SetCatchupRates(rate, rate)
+				began := time.Now()
+				if p := c.start(3); role == "new" {
+					c.open(p, c.groups[0])
+					c.aim(id, ids)
+				}
+				c.until(time.Minute, "caught up", func() bool {
+					return c.settledAs(id, ids)() && rep.group.Reaches(3, currentLog(rep).EndOffset())
+				})
+				if took, want := time.Since(began), size/rate*time.Second; took < want*9/10 || took > want*3/2 {
+					t.Errorf("the copy took %v instead of %v", took, want)
+				}
+			})
+		})
+	}
 }

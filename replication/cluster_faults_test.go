@@ -323,7 +323,7 @@ func TestClusterCommitsUnthrottled(t *testing.T) {
 		rep := c.nodes[1].parts[id]
 		term := rep.awaitLeading()
 		var last *ask
-		for i := range uint64(farBytes>>20 + 10) {
+		for i := range uint64(74) {
 			a, err := rep.propose(term, 1000+i, 1<<20)
 			if err != nil {
 				t.Fatal(err)

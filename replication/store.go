@@ -222,12 +222,6 @@ func (s *store) extend(a *raft.AppendEntriesRequest) (p payload, err error) {
 	return p, nil
 }
 
-// farBytes is more than a replica lacks that keeps up.
-const farBytes = 64 << 20
-
-// far reports whether the follower lacks more than one that keeps up ever does.
-func (p *payload) far() bool { return p.lacks > farBytes }
-
 func (p *payload) release() {
 	for _, r := range p.files {
 		r.Release()

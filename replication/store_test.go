@@ -209,7 +209,7 @@ func TestRequestsToAFollowerFarBehind(t *testing.T) {
 	}
 	_, s := rep.instance()
 	last, _ := s.log.Last()
-	requests, far := 0, 0
+	requests := 0
 	for prev := first; prev < last; requests++ {
 		a := raft.AppendEntriesRequest{PrevLogEntry: prev}
 		p, err := s.extend(&a)
@@ -225,15 +225,12 @@ func TestRequestsToAFollowerFarBehind(t *testing.T) {
 			}
 		}
 		prev += uint64(len(a.Entries))
-		if p.end != last || p.far() && last-prev < 600 || !p.far() && last-prev > 660 {
-			t.Errorf("request up to entry %d of %d: far behind %v, the log ends at %d", prev, last, p.far(), p.end)
-		}
-		if p.far() {
-			far++
+		if least := int64(last-prev) * (100 << 10); p.end != last || p.lacks < least || p.lacks > least+least/50 {
+			t.Errorf("request up to entry %d of %d: %d bytes follow, and the log ends at %d", prev, last, p.lacks, p.end)
 		}
 		p.release()
 	}
-	if requests > 30 || far == 0 {
-		t.Errorf("%d requests, %d of them far behind", requests, far)
+	if requests > 30 {
+		t.Errorf("%d requests", requests)
 	}
 }

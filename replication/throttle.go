@@ -17,7 +17,7 @@ const (
 
 	// maxCredit limits what a replica saves up while it takes nothing, as when its node is down.
 	// It is also the head start of one that was overtaken.
-	maxCredit = 4 * farBytes
+	maxCredit = 256 << 20
 )
 
 // throttle is a rate in bytes a second that all replicas of a node share.
@@ -64,7 +64,7 @@ type demand struct {
 	needed  bool  // writers wait for the replica
 }
 
-// pacer holds back one replica that is far behind. The throttle limits only how fast it gains.
+// pacer holds back one replica that is catching up. The throttle limits only how fast it gains.
 // What the leader appends meanwhile comes on top, and a quarter more. Otherwise a replica would never
 // catch up with writers that are faster than the limit. A replica for which writers wait is not held back.
 type pacer struct {

@@ -137,7 +137,9 @@ type segmentTaker interface {
 	unreadable()
 	// sending notes that a node's replica is about to get bytes, and lacks more behind them.
 	sending(node int32, bytes int, lacks int64) *laggard
-	// pace waits until bytes may be sent to a replica that is far behind.
+	// isPaced reports whether the limit on copying applies to entries for a replica.
+	isPaced(id raft.ServerID, committed bool) bool
+	// pace waits until bytes may be sent to such a replica.
 	pace(ctx context.Context, node int32, l *laggard, bytes int) error
 	// staleTerm returns this replica's term if it is above term, or else 0.
 	staleTerm(term uint64) uint64
@@ -419,7 +421,7 @@ func (t *transport) sendAppend(ctx context.Context, id raft.ServerID, a *raft.Ap
 		p.release()
 		return finalError{errTermOver}
 	}
-	lane, err := t.admit(ctx, nodeOf(id), a, &p)
+	lane, err := t.admit(ctx, id, a, &p)
 	if err != nil {
 		p.release()
 		return err
@@ -459,17 +461,24 @@ func (t *transport) sendAppend(ctx context.Context, id raft.ServerID, a *raft.Ap
 }
 
 // admit waits until an append request may be sent, and returns its lane.
-func (t *transport) admit(ctx context.Context, node int32, a *raft.AppendEntriesRequest, p *payload) (peer.Lane, error) {
-	if p.lacks == 0 || t.segments == nil {
+func (t *transport) admit(ctx context.Context, id raft.ServerID, a *raft.AppendEntriesRequest, p *payload) (peer.Lane, error) {
+	if t.segments == nil || p.lacks == 0 && p.bytes == 0 {
 		return peer.Bulk, nil
 	}
-	l := t.segments.sending(node, p.bytes, p.lacks)
 	committed := a.PrevLogEntry+uint64(len(a.Entries)) <= a.LeaderCommitIndex
-	if !p.far() || !committed {
+	paced := t.segments.isPaced(id, committed)
+	if p.lacks == 0 && !paced {
 		return peer.Bulk, nil
 	}
-	// This keeps it out of the way of replicas that keep up, for which a commit may be waiting.
-	return peer.Catchup, t.segments.pace(ctx, node, l, p.bytes)
+	l := t.segments.sending(nodeOf(id), p.bytes, p.lacks)
+	if !paced {
+		return peer.Bulk, nil
+	}
+	lane := peer.Bulk
+	if p.lacks > 0 { // this keeps a long copy out of the way of replicas that keep up, for which a commit may be waiting
+		lane = peer.Catchup
+	}
+	return lane, t.segments.pace(ctx, nodeOf(id), l, p.bytes)
 }
 
 // shorten limits the size of a request whose entries have their data.

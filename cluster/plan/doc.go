@@ -19,8 +19,8 @@
 //     and Rebalance leave it where it is, and the others refuse.
 //   - Replicas are spread evenly first, then preferred leaders: one node has at most
 //     one more than another, if racks and the nodes' state allow it. Among the plans
-//     that do this, the planner takes one that spreads topics, leaves leaders where
-//     they are, and copies as few replicas and bytes as possible.
+//     that do this, the planner takes one that spreads each topic's replicas and leaders,
+//     leaves leaders where they are, and copies as few replicas and bytes as possible.
 //   - Another order of the same replicas is a move too. It changes who leads, and
 //     copies nothing.
 package plan

@@ -21,7 +21,9 @@ func (s *state) evenLeaders(targets []int) {
 	for part := range s.parts {
 		g.note(part)
 	}
-	for g.handOver(targets) {
+	for changed := true; changed; changed = g.evenTopics() { // which may open new ways
+		for g.handOver(targets) {
+		}
 	}
 }
 

@@ -463,3 +463,39 @@ func BenchmarkAdd(b *testing.B) {
 		})
 	}
 }
+
+// A small topic can have all the load, so even totals are not enough.
+func TestEachTopicsLeadersAreSpread(t *testing.T) {
+	for _, busy := range []int32{6, 9, 12, 30} {
+		var l Layout
+		for id := range int32(9) {
+			l.Nodes = append(l.Nodes, Node{ID: id})
+		}
+		for topic, count := range map[string]int32{"busy": busy, "idle": 50, "offsets": 50, "state": 3} {
+			for p := range count {
+				l.Partitions = append(l.Partitions, Partition{Topic: topic, Partition: p, Replicas: []int32{p % 3, (p + 1) % 3, (p + 2) % 3}})
+			}
+		}
+		moves, err := Add(l, []int32{3, 4, 5, 6, 7, 8})
+		if err != nil {
+			t.Fatal(err)
+		}
+		led := map[string][]int{"": make([]int, 9)}
+		for _, p := range l.Partitions {
+			leader := p.Replicas[0]
+			if at := slices.IndexFunc(moves, func(m Move) bool { return m.Topic == p.Topic && m.Partition == p.Partition }); at >= 0 {
+				leader = moves[at].To[0]
+			}
+			if led[p.Topic] == nil {
+				led[p.Topic] = make([]int, 9)
+			}
+			led[p.Topic][leader]++
+			led[""][leader]++
+		}
+		for topic, counts := range led {
+			if uneven(counts) > 1 {
+				t.Errorf("with %d busy partitions, the nodes lead %v of topic %q", busy, counts, topic)
+			}
+		}
+	}
+}

@@ -30,10 +30,7 @@ func (c *conn) unregisterBroker(ctx context.Context, req *kmsg.UnregisterBrokerR
 	}
 	var err error
 	if c.srv.node.Image().Node(req.BrokerID) != nil {
-		cmd := &cluster.RemoveNode{ID: req.BrokerID, TimeMs: c.srv.host.Now().UnixMilli()}
-		if err = c.srv.node.Image().Validate(cmd); err == nil {
-			_, err = c.srv.node.Propose(ctx, cmd)
-		}
+		err = c.srv.removeNode(ctx, req.BrokerID, queuewire.IsIfDraining(&req.UnknownTags))
 	} else if votes, known := c.srv.votes(ctx, req.BrokerID); known && !votes { // otherwise an earlier request has removed it
 		err = protocol.Errorf(kerr.BrokerIDNotRegistered, "node %d is not registered", req.BrokerID)
 	}
@@ -42,6 +39,24 @@ func (c *conn) unregisterBroker(ctx context.Context, req *kmsg.UnregisterBrokerR
 	}
 	fillError(&resp.ErrorCode, &resp.ErrorMessage, err)
 	return resp
+}
+
+// removeNode removes a node. With ifDraining, it refuses if somebody has decided to keep the node.
+func (s *Server) removeNode(ctx context.Context, id int32, ifDraining bool) error {
+	if ifDraining {
+		if err := s.node.CatchUp(ctx); err != nil {
+			return err
+		}
+		if image := s.node.Image(); image.Node(id) != nil && !image.Draining(id) {
+			return protocol.Errorf(kerr.InvalidRequest, "node %d stays, because its decommissioning was cancelled", id)
+		}
+	}
+	cmd := &cluster.RemoveNode{ID: id, TimeMs: s.host.Now().UnixMilli()}
+	if err := s.node.Image().Validate(cmd); err != nil {
+		return err
+	}
+	_, err := s.node.Propose(ctx, cmd)
+	return err
 }
 
 // replaceNode gives up the data directory of a node that is down.

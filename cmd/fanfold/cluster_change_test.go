@@ -58,6 +58,46 @@ func TestMovesOfADeletedTopic(t *testing.T) {
 	want(t, succeed(t, "", "cluster", "decommission", "2", "--execute"), "1 partition on the move")
 }
 
+func TestMovesSurviveElectionsOfTheMetadata(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 4)
+	s.topic("orders", 0, []int32{1, 2, 3})
+	s.elections = 2
+	s.step = func() {
+		if s.partitions[admin.TopicPartition{Topic: "orders"}].adding != nil {
+			s.elections = 1 // for the removal
+		}
+		s.fill(1)
+	}
+	want(t, succeed(t, "", "cluster", "decommission", "2", "--execute", "--wait"), "Node 2 has left the cluster")
+}
+
+func TestDecommissionEndsWhenTheNodeIsKept(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 4)
+	s.topic("orders", 0, []int32{1, 2, 3})
+	s.step = func() {
+		s.nodes[2].draining = false // as `cluster add 2` does
+		s.fill(1)
+	}
+	r := fanfold(t, "", "cluster", "decommission", "2", "--execute", "--wait")
+	want(t, r.stderr, "node 2 stays, because its decommissioning was cancelled")
+	if asked := s.changes(); r.status != exitFailed || slices.Contains(asked, kmsg.UnregisterBroker) {
+		t.Errorf("%+v, asked %v", r, asked)
+	}
+}
+
+func TestAddSaysThatTheStateOfQueuesDoesNotSpread(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 4)
+	const note = "The state of all queues stays in 1 partition, so at most 1 of the 4 nodes"
+	if out := succeed(t, "", "cluster", "add", "4"); strings.Contains(out, "state of all queues") {
+		t.Errorf("without queues: %s", out)
+	}
+	s.topic("__share_group_state", 0, []int32{1, 2, 3})
+	want(t, succeed(t, "", "cluster", "add", "4"), note)
+}
+
 func TestDecommissionThatNobodyReads(t *testing.T) {
 	t.Parallel()
 	s := newScripted(t, 4)

@@ -37,6 +37,7 @@ type scriptedCluster struct {
 	without    []kmsg.Key                           // requests that are not served
 	refuse     map[admin.TopicPartition]*kerr.Error // moves
 	step       func()                               // before each ListPartitionReassignments; nil: nothing
+	elections  int                                  // so many requests for moves or removals fail, because the metadata has no leader
 	mute       int32                                // the node that removes another, and gives no answer
 
 	asked   []kmsg.Key // what changed something, in order
@@ -256,6 +257,10 @@ func (s *scriptedCluster) answer(id int32, kreq kmsg.Request) kmsg.Response {
 			resp.ErrorCode = kerr.BrokerIDNotRegistered.Code
 		}
 		s.nodes[req.BrokerID].removed = true
+		if s.elections > 0 { // the outcome is unknown to the client
+			s.elections--
+			resp.ErrorCode = kerr.NotController.Code
+		}
 		return resp
 	case *kmsg.ElectLeadersRequest:
 		return s.elect(req)
@@ -417,6 +422,11 @@ func (s *scriptedCluster) fill(bytes int64) {
 
 func (s *scriptedCluster) move(req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+	if s.elections > 0 {
+		s.elections--
+		resp.ErrorCode = kerr.NotController.Code
+		return resp
+	}
 	for _, t := range req.Topics {
 		out := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic}
 		for _, asked := range t.Partitions {

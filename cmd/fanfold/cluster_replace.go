@@ -59,6 +59,7 @@ func (a *app) replaceNode(ctx context.Context, c *admin.Client, id int32, f chan
 	if err := r.Execute(ctx, c); err != nil || !f.wait {
 		return r, err
 	}
+	copied := 0 // a leader that is slow to respond must not make the progress fall
 	return r, a.awaitCluster(ctx, func(ctx context.Context, c *admin.Client) (string, error) {
 		switch err := r.Refresh(ctx, c); {
 		case err != nil:
@@ -66,7 +67,8 @@ func (a *app) replaceNode(ctx context.Context, c *admin.Client, id int32, f chan
 		case !r.Up:
 			return fmt.Sprintf("start node %d with an empty data directory and the cluster's seeds", id), nil
 		case r.InSync < r.Replicas:
-			return fmt.Sprintf("%d of %d replicas are in sync", r.InSync, r.Replicas), nil
+			copied = max(copied, r.InSync)
+			return fmt.Sprintf("%d of %d replicas are in sync", copied, r.Replicas), nil
 		}
 		return "", nil
 	})

@@ -2,13 +2,17 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // askTimeout is how long to wait for one broker if several can be asked.
@@ -24,6 +28,18 @@ func (c *Client) askAny(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 // request may be sent more than once, so repeating it must do no harm.
 func (c *Client) change(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	return c.askWithin(ctx, c.options.Timeout, req)
+}
+
+// acrossElections repeats a change while it fails because the metadata has no leader, for as long as --timeout says.
+// An attempt that failed may have taken effect, so repeating it must do no harm.
+func (c *Client) acrossElections(ctx context.Context, change func() error) error {
+	for began := time.Now(); ; {
+		err := change()
+		passing := errors.Is(err, kerr.NotController) || errors.Is(err, kerr.LeaderNotAvailable) || errors.Is(err, kerr.RequestTimedOut)
+		if !passing || time.Since(began) > c.options.Timeout || !wait.For(ctx, lookInterval) {
+			return err
+		}
+	}
 }
 
 func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Request) (kmsg.Response, error) {

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // followMoves watches moves until all have ended, and calls show after each look. If no
 // broker answers for a while, it waits as long as --timeout says.
 func followMoves(ctx context.Context, c *Client, progress *moveProgress, show func(MoveStatus) error) (MoveStatus, error) {
-	ticker := time.NewTicker(lookInterval)
-	defer ticker.Stop()
 	for answered := time.Now(); ; {
 		now := time.Now()
 		v, err := lookAtMoves(ctx, c)
@@ -31,9 +31,8 @@ func followMoves(ctx context.Context, c *Client, progress *moveProgress, show fu
 		case now.Sub(answered) > c.options.Timeout:
 			return progress.status(), err
 		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		// With thousands of partitions, each look is work for the brokers too.
+		if !wait.For(ctx, max(lookInterval, min(4*time.Since(now), 10*lookInterval))) {
 			return progress.status(), errStillMoving
 		}
 	}
@@ -65,12 +64,16 @@ func (c *Client) alterReplicas(ctx context.Context, doing string, moves []move) 
 			t := &req.Topics[len(req.Topics)-1]
 			t.Partitions = append(t.Partitions, p)
 		}
-		kresp, err := c.change(ctx, req)
+		var resp *kmsg.AlterPartitionAssignmentsResponse
+		err := c.acrossElections(ctx, func() error {
+			kresp, err := c.change(ctx, req)
+			if err != nil {
+				return c.Explain(ctx, doing, err)
+			}
+			resp = kresp.(*kmsg.AlterPartitionAssignmentsResponse)
+			return answerError(doing, resp.ErrorCode, resp.ErrorMessage)
+		})
 		if err != nil {
-			return accepted, failures, c.Explain(ctx, doing, err)
-		}
-		resp := kresp.(*kmsg.AlterPartitionAssignmentsResponse)
-		if err := answerError(doing, resp.ErrorCode, resp.ErrorMessage); err != nil {
 			return accepted, failures, err
 		}
 		for _, t := range resp.Topics {
@@ -87,7 +90,7 @@ func (c *Client) alterReplicas(ctx context.Context, doing string, moves []move) 
 	return accepted, failures, nil
 }
 
-// lookInterval is the time between looks at what moves.
+// lookInterval is the shortest time between looks at what moves.
 const lookInterval = 500 * time.Millisecond
 
 // errStillMoving says that the waiting ended before all moves were done.

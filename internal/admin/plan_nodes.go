@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster/plan"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/text/units"
 )
 
 // layout returns the cluster in the form that planners need.
@@ -63,7 +65,22 @@ func PlanAdd(ctx context.Context, c *Client, ids []int32) (*Plan, error) {
 			return nil
 		}
 	}
+	p.About = append(p.About, v.queueStateLimit()...)
 	return p, p.take(plan.Add(v.layout(), ids))
+}
+
+// shareStateTopic has the state of all queues.
+const shareStateTopic = "__share_group_state"
+
+// queueStateLimit returns a note if the state of the queues cannot be spread over all nodes. Its topic got its
+// partitions when the first queue was used, and cannot get more, because a queue's name decides the partition.
+func (v *Cluster) queueStateLimit() []string {
+	partitions := len(v.topics[shareStateTopic].Partitions)
+	if partitions == 0 || partitions >= len(v.nodes) {
+		return nil
+	}
+	return []string{fmt.Sprintf("The state of all queues stays in %s, so at most %d of the %d nodes will store acknowledgements as leaders. See \"Growing\" in docs/operation/clusters.md.",
+		units.Plural(int64(partitions), "partition"), partitions, len(v.nodes))}
 }
 
 // setDraining sets whether a node is being emptied. It asks the node itself.
@@ -79,16 +96,18 @@ func (c *Client) setDraining(ctx context.Context, id int32, draining bool) error
 	r.Configs = append(r.Configs, config)
 	req.Resources = append(req.Resources, r)
 	doing := fmt.Sprintf("set %s of node %d", drainingConfig, id)
-	kresp, err := c.ask(ctx, id, req)
-	if err != nil {
-		return c.Explain(ctx, doing, err)
-	}
-	for _, r := range kresp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		if err := answerError(doing, r.ErrorCode, r.ErrorMessage); err != nil {
-			return err
+	return c.acrossElections(ctx, func() error {
+		kresp, err := c.ask(ctx, id, req)
+		if err != nil {
+			return c.Explain(ctx, doing, err)
 		}
-	}
-	return nil
+		for _, r := range kresp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+			if err := answerError(doing, r.ErrorCode, r.ErrorMessage); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // PlanDecommission plans to move everything off a node, and to remove the node from the
@@ -114,7 +133,10 @@ func PlanDecommission(ctx context.Context, c *Client, id int32) (*Plan, error) {
 		p.About = append(p.About, fmt.Sprintf("Node %d holds nothing, and leaves the cluster.", id))
 		p.AtOnce, p.before = true, nil
 	}
-	p.after = func(ctx context.Context, watch func(MoveStatus) error) error { return leaveCluster(ctx, c, id, watch) }
+	drains := p.before != nil || n.draining()
+	p.after = func(ctx context.Context, watch func(MoveStatus) error) error {
+		return leaveCluster(ctx, c, id, drains, watch)
+	}
 	p.Done = fmt.Sprintf("Node %d has left the cluster; if its process runs, it ends by itself.\n", id)
 	return p, nil
 }
@@ -135,15 +157,19 @@ func planMovesOff(ctx context.Context, c *Client, id int32) (*Plan, error) {
 }
 
 // leaveCluster removes a node from the cluster. Replicas that were created on it since the
-// plan was made are moved first.
-func leaveCluster(ctx context.Context, c *Client, id int32, watch func(MoveStatus) error) error {
+// plan was made are moved first. If the node was draining, it leaves only while it still is.
+func leaveCluster(ctx context.Context, c *Client, id int32, drains bool, watch func(MoveStatus) error) error {
 	for {
 		p, err := planMovesOff(ctx, c, id)
 		if err != nil {
 			return err
 		}
-		if p.view.node(id).Replicas == 0 {
-			return c.unregister(ctx, p.view, id)
+		n := p.view.node(id)
+		if drains && n.Draining != nil && !*n.Draining {
+			return fmt.Errorf("node %d stays, because its decommissioning was cancelled", id)
+		}
+		if n.Replicas == 0 {
+			return c.unregister(ctx, p.view, id, drains)
 		}
 		if _, err := p.Execute(ctx, c, watch); err != nil {
 			return err
@@ -151,11 +177,27 @@ func leaveCluster(ctx context.Context, c *Client, id int32, watch func(MoveStatu
 	}
 }
 
-// unregister asks one broker after the other to remove a node. The node itself is the last
-// one, because it may end before it answers.
-func (c *Client) unregister(ctx context.Context, v *Cluster, id int32) error {
+// unregister removes a node, also if the metadata's leader changes meanwhile.
+func (c *Client) unregister(ctx context.Context, v *Cluster, id int32, ifDraining bool) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = id
+	if ifDraining {
+		queuewire.SetIfDraining(&req.UnknownTags)
+	}
+	repeated := false
+	return c.acrossElections(ctx, func() error {
+		err := c.unregisterOnce(ctx, v, req)
+		if repeated && errors.Is(err, kerr.BrokerIDNotRegistered) {
+			return nil // the earlier attempt took effect
+		}
+		repeated = true
+		return err
+	})
+}
+
+// unregisterOnce asks one broker after the other. The node itself is the last one, because it may end before it answers.
+func (c *Client) unregisterOnce(ctx context.Context, v *Cluster, req *kmsg.UnregisterBrokerRequest) error {
+	id := req.BrokerID
 	doing := fmt.Sprintf("let node %d leave", id)
 	var last error
 	for _, node := range append(without(v.nodeIDs(), []int32{id}), id) {

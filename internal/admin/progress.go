@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,10 @@ type moveProgress struct {
 	began   time.Time
 	tracked map[TopicPartition]*trackedMove
 	samples []moveSample // of the last rateWindow
+	waits   []string     // see MoveStatus.WaitingFor
+
+	// The highest values so far. A node whose metadata lags may list a finished move, and a partition may grow.
+	done, percent int
 }
 
 // trackedMove is the move of one partition. A finished one has moved everything.
@@ -60,26 +65,59 @@ func (p *moveProgress) observe(now time.Time, v *Cluster) {
 		d, _ := v.partition(at)
 		if leader := v.node(d.Leader); leader != nil {
 			if size, ok := leader.onDisk[at]; ok {
-				t.total = size * int64(len(move.adding))
-				t.moved = 0
+				var copied int64
 				for _, node := range move.adding {
 					if n := v.node(node); n != nil {
-						t.moved += min(n.onDisk[at], size)
+						copied += min(n.onDisk[at], size)
 					}
 				}
+				t.moved = max(t.moved, copied) // a node may not have responded this time
+				t.total = max(t.moved, size*int64(len(move.adding)))
 			}
 		}
 	}
+	done := 0
 	for at, t := range p.tracked {
 		if _, moving := v.moves[at]; !moving {
 			t.ended, t.moved = true, t.total
+			done++
 		}
 	}
-	moved, _ := p.bytes()
+	p.done = max(p.done, done)
+	p.waits = v.movesWaitFor()
+	moved, total := p.bytes()
+	if total > 0 {
+		p.percent = max(p.percent, int(100*float64(moved)/float64(total)))
+	}
 	p.samples = append(p.samples, moveSample{now, moved})
 	for len(p.samples) > 2 && now.Sub(p.samples[1].at) >= rateWindow {
 		p.samples = p.samples[1:]
 	}
+}
+
+// movesWaitFor returns what keeps moves from continuing, each with the number of partitions.
+func (v *Cluster) movesWaitFor() (waits []string) {
+	counts := map[string]int64{}
+	for at, move := range v.moves {
+		if d, known := v.partition(at); known && d.Leader < 0 {
+			counts["a leader"]++
+		}
+		for _, id := range move.adding {
+			switch n := v.node(id); {
+			case n == nil:
+			case n.Outage != "":
+				counts[fmt.Sprintf("node %d, which is out of service", id)]++
+			case !n.Up:
+				counts[fmt.Sprintf("node %d, which is down", id)]++
+			case n.noRoom[at]:
+				counts[fmt.Sprintf("disk space on node %d", id)]++
+			}
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(counts)) {
+		waits = append(waits, fmt.Sprintf("%s (%s)", what, units.Plural(counts[what], "partition")))
+	}
+	return waits
 }
 
 func (p *moveProgress) bytes() (moved, total int64) {
@@ -95,9 +133,12 @@ type MoveStatus struct {
 	Done           int               `json:"partitions_done"`
 	Moved          int64             `json:"bytes_moved"`
 	Total          int64             `json:"bytes_total"`
-	BytesPerSecond *int64            `json:"bytes_per_second"` // null: not measured
-	SecondsLeft    *int64            `json:"seconds_left"`     // null: not known
-	Moves          []MovingPartition `json:"moves"`            // those that are still going on
+	BytesPerSecond *int64            `json:"bytes_per_second"`      // null: not measured
+	SecondsLeft    *int64            `json:"seconds_left"`          // null: not known
+	Moves          []MovingPartition `json:"moves"`                 // those that are still going on
+	WaitingFor     []string          `json:"waiting_for,omitempty"` // what keeps some of them from continuing, such as a node that is down
+
+	percent int
 }
 
 // MovingPartition is a partition whose replicas are being changed.
@@ -113,11 +154,10 @@ type MovingPartition struct {
 
 // status returns the current MoveStatus.
 func (p *moveProgress) status() MoveStatus {
-	s := MoveStatus{Partitions: len(p.tracked), Moves: []MovingPartition{}}
+	s := MoveStatus{Partitions: len(p.tracked), Done: p.done, Moves: []MovingPartition{}, WaitingFor: p.waits, percent: p.percent}
 	s.Moved, s.Total = p.bytes()
 	for at, t := range p.tracked {
 		if t.ended {
-			s.Done++
 			continue
 		}
 		s.Moves = append(s.Moves, MovingPartition{Topic: at.Topic, Partition: at.Partition, Replicas: listOf(t.replicas),
@@ -154,7 +194,7 @@ func (s *MoveStatus) Text() string {
 		parts = append(parts, units.Plural(int64(s.Partitions), "partition"))
 	}
 	if s.Total > 0 {
-		parts = append(parts, fmt.Sprintf("%s of %s (%d%%)", units.FormatBytes(s.Moved), units.FormatBytes(s.Total), int(100*float64(s.Moved)/float64(s.Total))))
+		parts = append(parts, fmt.Sprintf("%s of %s (%d%%)", units.FormatBytes(s.Moved), units.FormatBytes(s.Total), s.percent))
 	}
 	if s.BytesPerSecond != nil && s.Done < s.Partitions {
 		parts = append(parts, units.FormatBytes(*s.BytesPerSecond)+"/s")
@@ -162,5 +202,9 @@ func (s *MoveStatus) Text() string {
 			parts = append(parts, units.FormatAge(*s.SecondsLeft*1000)+" left")
 		}
 	}
-	return strings.Join(parts, ", ")
+	text := strings.Join(parts, ", ")
+	if len(s.WaitingFor) > 0 {
+		text += "; waiting for " + strings.Join(s.WaitingFor, ", and for ")
+	}
+	return text
 }

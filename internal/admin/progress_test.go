@@ -53,3 +53,25 @@ func topicsOf(name string, assignment ...[]int32) kadm.TopicDetails {
 	}
 	return kadm.TopicDetails{name: t}
 }
+
+func TestMoveProgressNeverFalls(t *testing.T) {
+	first, second := TopicPartition{"orders", 0}, TopicPartition{"orders", 1}
+	look := func(size int64, target *Node, moving ...TopicPartition) *Cluster {
+		v := &Cluster{moves: map[TopicPartition]reassignment{}, nodes: []*Node{{ID: 1, Up: true, onDisk: diskUse{first: size, second: 0}}, target}}
+		v.topics = topicsOf("orders", []int32{1}, []int32{1})
+		for _, p := range moving {
+			v.moves[p] = reassignment{replicas: []int32{2, 1}, adding: []int32{2}, removing: []int32{1}}
+		}
+		return v
+	}
+	now := time.Unix(1000, 0)
+	p := newMoveProgress(now)
+	p.expect([]TopicPartition{first, second})
+	p.observe(now, look(1000, &Node{ID: 2, Up: true, onDisk: diskUse{first: 600}}, first))
+	// The target dies, the partition grows, and a node whose metadata lags lists the finished move.
+	p.observe(now, look(2000, &Node{ID: 2}, first, second))
+	s := p.status()
+	if want := "1 of 2 partitions moved, 600 B of 2.0 KiB (60%); waiting for node 2, which is down (2 partitions)"; s.Text() != want {
+		t.Errorf("got %q, want %q", s.Text(), want)
+	}
+}

@@ -81,12 +81,14 @@ func (r *Replacement) Execute(ctx context.Context, c *Client) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = r.Node
 	queuewire.SetReplace(&req.UnknownTags)
-	kresp, err = c.change(ctx, req)
-	if err != nil {
-		return c.Explain(ctx, doing, err)
-	}
-	resp := kresp.(*kmsg.UnregisterBrokerResponse)
-	err = answerError(doing, resp.ErrorCode, resp.ErrorMessage)
+	err = c.acrossElections(ctx, func() error {
+		kresp, err := c.change(ctx, req)
+		if err != nil {
+			return c.Explain(ctx, doing, err)
+		}
+		resp := kresp.(*kmsg.UnregisterBrokerResponse)
+		return answerError(doing, resp.ErrorCode, resp.ErrorMessage)
+	})
 	r.Executed = err == nil
 	return err
 }

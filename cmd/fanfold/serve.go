@@ -121,8 +121,14 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, file s
 	}
 	cfg := nodeserver.ConfigOf(effective, s.static, readVersion().Version, logger)
 	cfg.HoldClients = wanted != nil
+	manager := &systemd{logger: logger}
+	defer manager.stopping()
+	cfg.Node.Waits = manager.waiting
 	if r.Server, err = nodeserver.Open(ctx, cfg); err != nil {
 		return startError(ctx, err)
+	}
+	if r.PeerAddr != nil {
+		manager.waiting("waiting for the leaders of this node's partitions")
 	}
 	if err := r.WaitReady(ctx); err != nil {
 		_ = r.stop() // err matters more
@@ -145,6 +151,7 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, file s
 		r.AdmitClients()
 	}
 	a.banner(r, began, admin)
+	manager.serving()
 	var expelled error
 	select {
 	case <-ctx.Done():
@@ -262,7 +269,9 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 	fmt.Fprintf(out, "  %s queue work emails --exec 'cat; echo' --exit%s\n\n", self, brokers)
 	out.WriteString(r.firstSQSCommand(self))
 	out.WriteString(admin)
-	fmt.Fprintf(out, "Ctrl-C stops it.\n")
+	if !underSystemd() {
+		fmt.Fprintf(out, "Ctrl-C stops it.\n")
+	}
 	_, _ = fmt.Fprint(a.stdout, out.String()) // a closed standard output stops no broker
 }
 

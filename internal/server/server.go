@@ -120,7 +120,13 @@ func (s *Server) open(ctx context.Context, cfg Config) (err error) {
 		}
 		s.run(s.Web.WatchCertificate)
 		s.certificates = append(s.certificates, s.Web.CertificateFindings()...)
-		cfg.Node.Waits = s.Web.Starting
+		callerWaits := cfg.Node.Waits
+		cfg.Node.Waits = func(what string) {
+			s.Web.Starting(what)
+			if callerWaits != nil {
+				callerWaits(what)
+			}
+		}
 	}
 	if err := s.readGatewaySettings(&cfg); err != nil {
 		return err

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+)
+
+// peersPatience is how long `systemctl start` waits for a node that is waiting for other nodes. Operators start the
+// nodes one after the other, so the first must not keep them from starting the second.
+const peersPatience = 3 * time.Second
+
+// underSystemd reports whether a service manager waits for notifications, as it does for a unit of Type=notify.
+func underSystemd() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
+
+// systemd reports a node's start to the service manager, if there is one (see sd_notify(3)).
+type systemd struct {
+	logger   *slog.Logger
+	waited   sync.Once
+	patience *time.Timer // nil until the node has to wait
+}
+
+// waiting reports what the node waits for from other nodes. Its settings and ports have been accepted by then.
+func (s *systemd) waiting(what string) {
+	s.notify("STATUS=" + what)
+	s.waited.Do(func() { s.patience = time.AfterFunc(peersPatience, func() { s.notify(daemon.SdNotifyReady) }) })
+}
+
+func (s *systemd) serving() { s.notify(daemon.SdNotifyReady + "\nSTATUS=serving clients") }
+
+// stopping must be called before serve returns, so that a failed start is not reported as a success.
+func (s *systemd) stopping() {
+	s.waited.Do(func() {})
+	if s.patience != nil {
+		s.patience.Stop()
+	}
+}
+
+func (s *systemd) notify(state string) {
+	if _, err := daemon.SdNotify(false, state); err != nil {
+		s.logger.Warn("systemd cannot be notified; check NOTIFY_SOCKET", "error", err)
+	}
+}

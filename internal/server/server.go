@@ -221,7 +221,7 @@ func (s *Server) admitClients(cfg *Config, api http.Handler) {
 		s.Web.SetAPI(httpapi.New(s.Queues, s.Admin, s.webAnonymous(cfg, cfg.AnonymousAPI), s.Web.Closing(), version))
 		s.Web.SetManagement(api)
 		if cfg.Profiler { // http.api.anonymous opens the queues, and not this
-			s.Web.SetProfiler(httpapi.NewProfiler(s.Queues, s.webAnonymous(cfg, false), s.Web.Closing()))
+			s.Web.SetProfiler(httpapi.NewProfiler(s.Queues, s.webAnonymous(cfg, false), s.Web.Closing(), version))
 		}
 		s.serveConsole(cfg)
 		s.Web.SetBroker(s.Broker.ForWeb())

@@ -7,6 +7,7 @@ import (
 	"runtime/pprof"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/gateway"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 )
@@ -18,8 +19,8 @@ const longestProfile = int64(queueapi.MaxWait / time.Second)
 //
 // It does not use net/http/pprof. That adds routes without a login to http.DefaultServeMux of each program
 // that imports this module, and it shows the command line, which may have passwords.
-func NewProfiler(queues *queueapi.Service, anonymous gateway.Anonymous, closing <-chan struct{}) http.Handler {
-	a := &api{queues: queues, anonymous: anonymous}
+func NewProfiler(queues *queueapi.Service, anonymous gateway.Anonymous, closing <-chan struct{}, version func() queuewire.BrokerVersion) http.Handler {
+	a := &api{queues: queues, anonymous: anonymous, version: version}
 	mux := http.NewServeMux()
 	mux.Handle("GET /debug/pprof/profile", a.profiler("seconds", func(r *request, to io.Writer) error { return r.profileCPU(to, closing) }))
 	mux.Handle("GET /debug/pprof/{name...}", a.profiler("debug", (*request).profileByName))

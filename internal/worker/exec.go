@@ -1,10 +1,10 @@
 package worker
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -39,7 +39,12 @@ func runJob(ctx context.Context, g *guard, command string, job *client.Message, 
 	if err != nil {
 		return err
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(job.Value), stdout, stderr
+	input, closeInput, err := wholeInput(job.Value)
+	if err != nil {
+		return fmt.Errorf("prepare the command's input: %w", err)
+	}
+	defer closeInput()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = input, stdout, stderr
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { // of a job that this worker is itself
 		return slices.ContainsFunc([]string{"JOB_KEY", "JOB_HEADER_", "JOB_LEFT_OUT", delayFile, snoozeFile, reasonFile, shutdownFile}, func(name string) bool { return strings.HasPrefix(v, name) })
 	})
@@ -57,6 +62,20 @@ func runJob(ctx context.Context, g *guard, command string, job *client.Message, 
 		err = nil // it has ended well, and something that it has started still has its output
 	}
 	return err
+}
+
+// wholeInput returns a file with a job's value. A pipe would still be empty when the command starts, and if the worker
+// died at that moment, the command would take the empty input for the job.
+func wholeInput(value []byte) (input *os.File, closeInput func(), err error) {
+	input, closeInput, err = anonymousFile()
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, err := input.WriteAt(value, 0); err != nil {
+		closeInput()
+		return nil, nil, err
+	}
+	return input, closeInput, nil
 }
 
 // jobVariables returns the variables that tell a command about its job. The value of a header is

@@ -224,7 +224,7 @@ func (f *shareFetchCall) named(all []partitionAcks) (_ []partitionAcks, wrong st
 			}
 			acks := make([]share.Acknowledgement, len(p.AcknowledgementBatches))
 			for i, b := range p.AcknowledgementBatches {
-				if acks[i], wrong = acknowledgement(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes, &b.UnknownTags); wrong != "" {
+				if acks[i], wrong = acknowledgement(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes, &b.UnknownTags, !f.paced); wrong != "" {
 					return nil, wrong
 				}
 				if acks[i].Options.Transaction.ID != "" {

@@ -87,7 +87,7 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 			acks, wrong := make([]share.Acknowledgement, len(p.AcknowledgementBatches)), ""
 			for k, b := range p.AcknowledgementBatches {
 				var text string
-				acks[k], text = acknowledgement(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes, &b.UnknownTags)
+				acks[k], text = acknowledgement(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes, &b.UnknownTags, session.selfPaced.Load())
 				wrong = cmp.Or(wrong, text)
 			}
 			out, at, stored := &resp.Topics[i].Partitions[j], sharePartitionKey{t.TopicID, p.Partition}, begin()

@@ -13,9 +13,10 @@ import (
 )
 
 // acknowledgement converts an acknowledgement of a request. The text says what is wrong
-// with it, and is empty if nothing is.
-func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags) (share.Acknowledgement, string) {
+// with it, and is empty if nothing is. selfPaced means that the member is Fanfold's Go library.
+func acknowledgement(first, last int64, types []int8, tags *kmsg.Tags, selfPaced bool) (share.Acknowledgement, string) {
 	a := share.Acknowledgement{First: first, Last: last, Verdicts: make([]share.Verdict, len(types))}
+	a.Options.Interrupts = selfPaced
 	wrong := ""
 	var flags ackFlags
 	tags.Each(func(tag uint32, value []byte) {

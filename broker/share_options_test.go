@@ -42,7 +42,7 @@ func TestOptionsOfAcknowledgements(t *testing.T) {
 		for tag, value := range c.tags {
 			tags.Set(tag, value)
 		}
-		a, wrong := acknowledgement(3, 4, []int8{2}, &tags)
+		a, wrong := acknowledgement(3, 4, []int8{2}, &tags, false)
 		if wrong == "" != c.ok || c.ok && a.Options != c.want || !utf8.ValidString(a.Options.Reason) {
 			t.Errorf("%s: %+v, %q", name, a.Options, wrong)
 		}
@@ -72,7 +72,7 @@ func TestVerdictsOfAcknowledgements(t *testing.T) {
 	} {
 		var tags kmsg.Tags
 		tags.Set(c.tag, []byte{0})
-		if a, wrong := acknowledgement(0, 0, []int8{c.ackType}, &tags); wrong != "" || a.Verdicts[0] != c.want {
+		if a, wrong := acknowledgement(0, 0, []int8{c.ackType}, &tags, false); wrong != "" || a.Verdicts[0] != c.want {
 			t.Errorf("type %d with tag %d is the verdict %d, %q; want %d", c.ackType, c.tag, a.Verdicts[0], wrong, c.want)
 		}
 	}

@@ -51,12 +51,10 @@ func blockedJobRedelivered(s *stage) {
 	s.succeedsOnce(w)
 }
 
-// With order by key the broker refuses late acks, so the job runs again.
+// The job is still the first of its key, so its late ack counts.
 func blockedJobInOrder(s *stage) {
 	w := s.block(1, settings{"order_by_key": true})
 	s.open("block-end")
 	s.open("block")
-	s.awaitDepth(depth{})
-	s.stop(w)
-	s.equal("starts", len(lines(w, "start report")), "2")
+	s.succeedsOnce(w)
 }

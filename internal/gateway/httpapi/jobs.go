@@ -109,6 +109,9 @@ func (r *request) take() error {
 		keepsResults: len(jobs) > 0 && r.queues.KeepsResults(q),
 		isLast:       func(j *queueapi.Job) bool { return r.queues.IsLastAttempt(q, j) },
 	}
+	if len(jobs) > 0 {
+		answer.maxRunningMillis = r.queues.Config(q).MaxRunningMillis
+	}
 	err = r.answerTake(&answer)
 	// After a failed write the caller cannot have the whole answer, so it has begun no job.
 	if err != nil || http.NewResponseController(r.w).Flush() != nil {

@@ -39,14 +39,15 @@ func plainReceipts(body []byte, field string) (receipts []string, ok bool) {
 
 // takeAnswer is the answer of a take.
 type takeAnswer struct {
-	topic        string
-	visibility   time.Duration
-	outcomes     bool // the worker isolates, and the cluster records attempts
-	keepsResults bool
-	isLast       func(*queueapi.Job) bool
-	jobs         []queueapi.Job
-	acks         []error
-	stream       io.Writer // if it is set, the answer is written to it piece by piece, and appendTo returns only the rest
+	topic            string
+	visibility       time.Duration
+	maxRunningMillis int64 // 0: no limit
+	outcomes         bool  // the worker isolates, and the cluster records attempts
+	keepsResults     bool
+	isLast           func(*queueapi.Job) bool
+	jobs             []queueapi.Job
+	acks             []error
+	stream           io.Writer // if it is set, the answer is written to it piece by piece, and appendTo returns only the rest
 }
 
 func (a *takeAnswer) appendTo(b []byte) ([]byte, error) {
@@ -92,6 +93,9 @@ func (a *takeAnswer) appendJob(b []byte, j *queueapi.Job) []byte {
 		b = appendNumber(b, `,"run_alone":true,"isolation_wait_ms":`, wait.Milliseconds())
 	}
 	b = appendNumber(b, `,"visibility_ms":`, a.visibility.Milliseconds())
+	if a.maxRunningMillis > 0 {
+		b = appendNumber(b, `,"max_running_ms":`, a.maxRunningMillis)
+	}
 	b = appendText(b, `,"topic":`, a.topic)
 	b = appendNumber(b, `,"partition":`, int64(j.Partition))
 	b = appendNumber(b, `,"offset":`, j.Offset)

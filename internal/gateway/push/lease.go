@@ -48,8 +48,7 @@ func (l limits) lease() time.Duration {
 	return min(l.timeout, cmp.Or(l.maxRunning, l.timeout)) + leaseMargin
 }
 
-// endAtMaxRunning returns a context that ends at the queue's maximum running time, after which an acknowledgement would
-// no longer count.
+// endAtMaxRunning returns a context that ends at the queue's maximum running time.
 func (l limits) endAtMaxRunning(ctx context.Context) (context.Context, context.CancelFunc) {
 	if l.maxRunning == 0 {
 		return ctx, func() {}

@@ -42,7 +42,7 @@ type Outcome struct {
 	Exact bool
 	// Late accepts an expired receipt as long as nobody else holds the job. It is implied for an Ack, and other verdicts
 	// also need Exact. If the job was redelivered, an Extend can only hide it for longer, and a Release without delay does
-	// nothing. Late has no effect in a queue with order by key, or if another job has reused the receipt's offset after a
+	// nothing. With order by key, only an Ack can be late, and only for the first job of its key. Late has no effect if another job has reused the receipt's offset after a
 	// restore.
 	Late bool
 	// Next is optional, and only for an Ack.

@@ -31,8 +31,11 @@ type Options struct {
 	// Ran is for an extension: for how long the member has worked on the records. 0 says nothing.
 	Ran time.Duration
 	// Deaf says that the worker cannot be told of a stop, as over AMQP. So a cancelled record stays with it until it
-	// answers or has run for too long, and its acceptance counts for a record that has run for too long, while it has the lock.
+	// answers or has run for too long.
 	Deaf bool
+	// Interrupts says that the worker interrupts its handlers at Config.MaxRunning, as the Go library does. It cannot
+	// tell whether a handler that then returns has finished its work, so its Ack does not count after that time.
+	Interrupts bool
 }
 
 // None, as Options.Delay or Options.Lock, means no delay or no lock. 0 cannot say that, because it

@@ -50,8 +50,18 @@ func (r *run) wasNacked(delivery int16) bool {
 		return false
 	}
 	a := &attempts[i]
-	return a.Outcome == queuewire.OutcomeFailed || a.Outcome == queuewire.OutcomeInterrupted && a.Error.Message != lockExpiredText
+	switch a.Outcome {
+	case queuewire.OutcomeInterrupted:
+		return a.Error.Message != lockExpiredText
+	case queuewire.OutcomeTimedOut:
+		return a.Error.Message != overranSilentlyText
+	}
+	return a.Outcome == queuewire.OutcomeFailed
 }
+
+// overranSilentlyText is the error message of an OutcomeTimedOut whose worker sent no nack, and may still acknowledge.
+// A stored history has nothing else to distinguish that by.
+const overranSilentlyText = queuewire.RanTooLong + ", and its visibility timeout expired"
 
 // maxUnabridgedDeadLetters is how many records may wait for their dead letters before the histories of further ones are abridged too.
 const maxUnabridgedDeadLetters = 1000

@@ -101,9 +101,9 @@ func (p *Partition) standingOfHolder(r *run, v Verdict, o *Options, terms Terms)
 	switch {
 	case terms.Exact && r.deliveries != terms.Deliveries:
 		return Lost
-	case r.stop == Cancelled && r.stop.Refuses(v):
+	case r.stop == Cancelled && r.stop.Refuses(v, o):
 		return IsCancelled
-	case r.stop.Refuses(v):
+	case r.stop.Refuses(v, o):
 		return HasOverrun
 	case terms.Exact && v.Extends() && p.exceedsMaxLock(r, cmp.Or(o.Lock, p.cfg.LockDuration)):
 		return TooLong
@@ -123,14 +123,14 @@ func (p *Partition) acceptsLate(r *run, offset int64, v Verdict, terms Terms) bo
 		return true
 	case r.status != Available || r.deliveries < max(terms.Deliveries, 1):
 		return false
-	case r.reason == queuewire.RanTooLong: // this verdict would have been refused even with the lock
-		return false
-	case p.order != nil: // a later record with the same key may already have been treated as the first
-		return false
 	case !terms.Exact && r.wasNacked(terms.Deliveries): // an ack after a nack must not cancel the retry
 		return false
+	case p.order != nil: // an SQS FIFO queue refuses an expired receipt handle
+		return v == Ack && !terms.Exact && p.isFirstOfKey(r, offset)
 	case v == Ack:
 		return true
+	case r.reason == queuewire.RanTooLong: // this verdict would have been refused even with the lock
+		return false
 	case r.cause.IsSnoozed(): // a later delivery snoozed it, which the delivery count does not show
 		return false
 	case r.deliveries != terms.Deliveries || p.cfg.Limits.Queue.On() || p.cfg.KeyLimits: // it was redelivered, or would run without a permit

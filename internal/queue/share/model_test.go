@@ -507,6 +507,7 @@ func (m *model) acknowledge() {
 		Reason: rapid.SampledFrom([]string{"", "timeout", "no such user"}).Draw(m.t, "reason"),
 	}
 	options.Ran = rapid.SampledFrom([]time.Duration{0, 0, time.Second, 25 * time.Second}).Draw(m.t, "ran")
+	options.Interrupts = rapid.Bool().Draw(m.t, "interrupts")
 	acks := []Acknowledgement{{First: first, Last: last, Verdicts: types, Options: options}}
 	done, err := m.p.Acknowledge(m.now, member, acks, m.token)
 	if mine && m.isStopped(acks[0], err) {

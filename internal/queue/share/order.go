@@ -202,6 +202,13 @@ func originalOf(copies []Copy, offset int64) int64 {
 	return copies[i].Original
 }
 
+// isFirstOfKey reports whether an unfinished record is known to be the first in the line of its key.
+func (p *Partition) isFirstOfKey(r *run, offset int64) bool {
+	_, isUnseen := p.unseen.within(offset, offset)
+	_, mayBePassed := p.unseenRunning() // a record that was moved ahead may have this key
+	return !r.blocked && !isUnseen && !mayBePassed
+}
+
 func (p *Partition) isAvailable(offset int64) bool {
 	return offset >= p.start && p.at(offset).status == Available
 }

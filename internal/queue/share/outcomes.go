@@ -313,7 +313,9 @@ func finalReason(r *run, outcome queuewire.Outcome, o *Options) string {
 func (p *Partition) abandon(r *run, counter *int64, why string) {
 	mayHaveCrashed := r.stop == Overran && !r.outlived && p.isolates(&r.owner.worker)
 	switch {
-	case r.stop != 0 && !mayHaveCrashed:
+	case r.stop == Overran && !mayHaveCrashed:
+		p.endStopped(r, span{r.first, r.last}, Release, &Options{Reason: why})
+	case r.stop == Cancelled:
 		p.endStopped(r, span{r.first, r.last}, Release, &Options{})
 	case r.owner.looks:
 		p.acknowledge(r.first, r.last, Return, &Options{})

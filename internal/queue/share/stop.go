@@ -19,13 +19,13 @@ type Stop int8
 
 // The stops.
 const (
-	Overran   Stop = 1 // the delivery exceeded Config.MaxRunning, and counts as failed
+	Overran   Stop = 1 // the delivery exceeded Config.MaxRunning, and counts as failed unless it is acknowledged
 	Cancelled Stop = 2 // an operator cancelled the record, so it is not retried
 )
 
 // Refuses reports whether the stop overrides the verdict v, so that the member must get an error.
-func (s Stop) Refuses(v Verdict) bool {
-	return s != 0 && (v.Extends() || v == AckIn) || s == Overran && (v == Ack || v.snoozes())
+func (s Stop) Refuses(v Verdict, o *Options) bool {
+	return s != 0 && (v.Extends() || v == AckIn) || s == Overran && (v.snoozes() || v == Ack && o.Interrupts)
 }
 
 // refusal returns the error for an acknowledgement that the stop refuses.
@@ -152,7 +152,7 @@ func (p *Partition) checkStops(acks []Acknowledgement) *Error {
 		a := &acks[i]
 		for first, last := range a.sameType() {
 			for r := range overlapping(p.runs.at, max(first, p.start), last) {
-				if r.stop.Refuses(a.Verdicts[a.index(first)]) {
+				if r.stop.Refuses(a.Verdicts[a.index(first)], &a.Options) {
 					return r.stop.refusal(max(first, r.first))
 				}
 			}
@@ -167,7 +167,9 @@ func (p *Partition) answer(first, last int64, v Verdict, o *Options) {
 		r := p.runs.at(first)
 		end := min(r.last, last)
 		switch {
-		case r.stop == 0, o.Deaf && v.Extends() && r.stop == Cancelled && !p.exceedsMaxRunning(r), o.Deaf && v == Ack && r.stop == Overran:
+		case r.stop == 0,
+			r.stop == Overran && v == Ack && !o.Interrupts, // the work is done, however long it took
+			r.stop == Cancelled && o.Deaf && v.Extends() && !p.exceedsMaxRunning(r):
 			p.acknowledge(first, end, v, o)
 		case o.Deaf && v.Extends():
 			p.renewOnce(r, span{first, end})
@@ -212,6 +214,9 @@ func (p *Partition) endStopped(r *run, s span, v Verdict, o *Options) {
 		p.counters.Overran += records
 		failure := Options{Reason: queuewire.RanTooLong}
 		failure.Error.Stack = o.Error.Stack // it may show where the handler hung
+		if o.Reason == lockExpiredText {
+			failure.Error.Message = overranSilentlyText
+		}
 		if v == Release || v.snoozes() {
 			failure.Delay = o.Delay
 		}

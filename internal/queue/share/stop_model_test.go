@@ -80,7 +80,7 @@ func (m *model) isStopped(a Acknowledgement, err *Error) (stopped bool) {
 		m.overrun(offset)
 		r.outlived = r.stop == Overran
 		t := a.Verdicts[a.index(offset)]
-		stopped = stopped || r.stop != 0 && slices.Contains(modelExtensions, t) || r.stop == Overran && (t == Ack || t == Snooze || t == Skip)
+		stopped = stopped || r.stop != 0 && slices.Contains(modelExtensions, t) || r.stop == Overran && (t == Ack && a.Options.Interrupts || t == Snooze || t == Skip)
 	}
 	if stopped != (err != nil && err.Kind == Stopped) {
 		m.t.Fatalf("%+v is answered with %v; a stop refuses it: %v", a, err, stopped)
@@ -92,7 +92,7 @@ func (m *model) isStopped(a Acknowledgement, err *Error) (stopped bool) {
 func (m *model) answerStopped(offset int64, t Verdict, o Options) bool {
 	r := &m.records[offset]
 	switch {
-	case r.stop == 0, r.stop == Overran && (t == Reject || t == Return):
+	case r.stop == 0, r.stop == Overran && (t == Reject || t == Return || t == Ack && !o.Interrupts):
 		return false
 	case slices.Contains(modelExtensions, t) && o.Lock != None:
 	case t == Release, t == Snooze, t == Skip:

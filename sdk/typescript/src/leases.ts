@@ -35,7 +35,7 @@ const MAX_OPEN_FAILURES = 8;
 const SIGNALS_APART_MS = 250;
 /** How long a worker remembers a success whose ack was refused, and waits for a handler that has lost its lease. */
 export const LATE_ACK_WITHIN_MS = 600_000;
-/** The codes with which the broker stops a job. No ack counts after them. */
+/** The codes with which the broker stops a job. An ack that is refused with one of them is not repeated. */
 const FINAL_STOPS = ["cancelled", "ran_too_long"];
 
 /** What an extension can report about a marked job, and the fields with which it does so. */
@@ -116,9 +116,9 @@ export class Lease {
     return this.#signalRead && this.controller.signal.aborted;
   }
 
-  /** Whether only the lease has ended, and the handler has not seen that, so that it does all its work. */
+  /** Whether the lease or the running time has ended, and the handler has not seen that, so that it does all its work. */
   get mayAckLate(): boolean {
-    return this.ended?.code === "lease_ended" && !this.ranTooLong && !this.stopSeen;
+    return ["lease_ended", "ran_too_long"].includes(this.ended?.code ?? "") && !this.stopSeen;
   }
 
   /** Whether the broker has ended the lease, or has not extended it in time. */

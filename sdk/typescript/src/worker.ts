@@ -192,7 +192,7 @@ export class Worker<T> implements Participant {
   #watch(): void {
     const stuck = this.#calls.size === this.#concurrency && this.#allStopped();
     this.#stuckMs = stuck ? this.#stuckMs + WATCH_MS : 0;
-    const maySucceed = stuck && this.#runningJobs().some((lease) => lease.mayAckLate);
+    const maySucceed = stuck && this.#runningJobs().some((lease) => lease.mayAckLate && !lease.ranTooLong);
     if (this.#stuckMs > (maySucceed ? LATE_ACK_WITHIN_MS : STUCK_MS)) {
       this.#giveUp(new FanfoldError("stuck", `all handlers of ${this.topic} were told to stop, and still run; restart the process`));
     }

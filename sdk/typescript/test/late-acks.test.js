@@ -13,7 +13,8 @@ for (const [name, code, end, acks, nacks] of [
   ["reads its signal", "lease_ended", (delivery) => delivery.signal.aborted || once(delivery.signal, "abort"), [], 0],
   ["throws", "lease_ended", () => Promise.reject(new Error("out of paper")), [], 0],
   ["returns", "cancelled", () => {}, [], 1],
-  ["returns", "ran_too_long", () => {}, [], 1],
+  ["returns", "ran_too_long", () => {}, ["a"], 0],
+  ["reads its signal", "ran_too_long", (delivery) => delivery.signal.aborted || once(delivery.signal, "abort"), [], 1],
 ]) {
   test(`a handler that ${name} after ${code}`, limit, async (t) => {
     const { queue, acked, of, warnings } = await broker(t, [taken(job("a", { visibility_ms: 3000 }))], (call) => call.action === "extend" && problem(409, code));

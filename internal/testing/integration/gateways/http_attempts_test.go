@@ -188,7 +188,8 @@ func TestWaitForIsolationIsNoRunningTime(t *testing.T) {
 		s.wantHistory("q:0:0", "worker_lost worker_lost") // it is not running yet
 		s.settle(1, "extend", j, `,"started":true`, http.StatusOK)
 		s.Pass(11 * time.Second)
-		s.settle(1, "ack", j, "", http.StatusConflict)
+		s.wantCode(s.settle(1, "extend", j, "", http.StatusConflict), "ran_too_long")
+		s.settle(1, "nack", j, "", http.StatusOK)
 		s.wantHistory("q:0:0", "worker_lost worker_lost timed_out*")
 	})
 }

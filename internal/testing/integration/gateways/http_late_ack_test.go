@@ -42,10 +42,22 @@ func TestLateAckCountsWhileNobodyHoldsTheJob(t *testing.T) {
 	})
 }
 
-func TestLateAckIsRefusedWithOrderByKey(t *testing.T) {
+func TestLateAckWithOrderByKeyCountsOnlyForTheFirstJob(t *testing.T) {
 	withAPI(t, 1, `{"backoff":"0s","order_by_key":true}`, func(s *apiRig) {
-		s.wantLeaseEnded("ack", s.expired())
-		s.take(1, "", 1)
+		s.publish(1, "key=k", "first")
+		s.publish(1, "key=k", "second")
+		s.settle(1, "reject", s.take(1, "wait=5s", 1)[0], "", http.StatusOK)
+		second := s.take(1, "wait=5s", 1)[0]
+		s.Pass(time.Minute)
+		s.want(1, "POST /v1/jobs/q:0:0/retry", "", http.StatusOK)
+		first := s.take(1, "wait=5s", 1)[0]
+		s.wantLeaseEnded("ack", second) // it has to run after the first
+
+		s.Pass(time.Minute)
+		s.settle(1, "ack", first, "", http.StatusOK)
+		if again := s.take(1, "wait=5s", 1)[0]; *first.Value != "first" || *again.Value != "second" {
+			s.T.Errorf("%q came before %q", *first.Value, *again.Value)
+		}
 	})
 }
 

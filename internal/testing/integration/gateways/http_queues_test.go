@@ -60,6 +60,7 @@ type job struct {
 	Headers                []struct{ Key, Value string }
 	Deliveries, Partition  int
 	Visibility             int  `json:"visibility_ms"`
+	MaxRunningMillis       int  `json:"max_running_ms"`
 	LastAttempt            bool `json:"last_attempt"`
 	Attempt                int
 	RunAlone               bool `json:"run_alone"`

@@ -120,7 +120,8 @@ func TestLongestRunningTimeOverHTTP(t *testing.T) {
 			s.T.Errorf("the job is shown as %+v", shown)
 		}
 		s.take(1, "wait=1s", 0) // its worker may still be running it
-		s.wantCode(s.settle(1, "ack", j, "", http.StatusConflict), "ran_too_long")
+		s.settle(1, "nack", j, "", http.StatusOK)
+		s.wantCode(s.settle(1, "ack", j, "", http.StatusConflict), "lease_ended")
 		if j = s.take(1, "wait=1s", 1)[0]; *j.Value != "hangs" || j.Deliveries != 2 {
 			s.T.Fatalf("after the answer comes %+v", j)
 		}
@@ -134,6 +135,28 @@ func TestLongestRunningTimeOverHTTP(t *testing.T) {
 		}
 		s.wantEnded("ran too long", 2)
 	})
+}
+
+// Work that is finished counts, also after the maximum running time and with order by key.
+func TestFinishedWorkCountsOverHTTP(t *testing.T) {
+	for _, ordered := range []bool{false, true} {
+		for _, took := range []time.Duration{7 * time.Second, 20 * time.Second} { // with and without the lock
+			queue := fmt.Sprintf(`{"partitions":1,"backoff":"0s","visibility":"10s","max_running_time":"5s","order_by_key":%v}`, ordered)
+			withAPI(t, 1, queue, func(s *apiRig) {
+				s.publish(1, "key=k", "slow")
+				j := s.take(1, "wait=5s", 1)[0]
+				s.publish(1, "key=k", "next")
+				if j.MaxRunningMillis != 5000 {
+					s.T.Errorf("the job is %+v", j)
+				}
+				s.Pass(took)
+				s.settle(1, "ack", j, "", http.StatusOK)
+				if j = s.take(1, "wait=1s&max=2", 1)[0]; *j.Value != "next" {
+					s.T.Errorf("with %s, after %v comes %+v", queue, took, j)
+				}
+			})
+		}
+	}
 }
 
 func TestCancelRunningOverHTTP(t *testing.T) {

@@ -3,12 +3,14 @@
 import os
 import signal
 import socket
+import subprocess
+import sys
 import time
 
 from rig import Rig, is_running
 
 APPLICATION = """
-import asyncio, ctypes, os, signal, subprocess, sys, threading, time
+import asyncio, ctypes, os, signal, subprocess, sys, time
 from events import note, wait_for
 from fanfold import Fanfold, Tasks, current_job
 
@@ -33,8 +35,27 @@ def crash():
 
 @tasks.task(queue="q")
 def leave():
-    threading.Thread(target=wait_for, args=["never"], daemon=False).start()
+    note("leave")
     sys.exit(0)
+
+@tasks.task(queue="q")
+async def leave_in_subtask():
+    async def subtask():
+        sys.exit(3)
+    await asyncio.create_task(subtask())
+
+@tasks.task(queue="q")
+def overrun():
+    note("overrun")
+    while current_job()._lease.stop_reason is None:  # it does not look at job.stopped
+        time.sleep(0.02)
+
+@tasks.task(queue="q")
+def orphan():
+    pid = int(subprocess.check_output("sleep 0.1 >&- & echo $!", shell=True))
+    while os.path.exists(f"/proc/{pid}"):
+        time.sleep(0.1)
+    note("reaped")
 
 @tasks.task(queue="q")
 def grow():
@@ -169,6 +190,33 @@ class Stopping(Processes):
         self.exits(worker, 0)
         self.broker.await_success("other")
 
+    def test_sighup_is_a_shutdown_unless_it_was_ignored(self):
+        self.enqueue("hold", "other")
+        worker = self.worker()
+        self.events("hold")
+        worker.send_signal(signal.SIGHUP)
+        self.await_log("running jobs: 1")
+        self.write("gate")
+        self.exits(worker, 0)
+        self.broker.await_success("other")
+
+        worker = self.start(sys.executable, "-m", "fanfold", "worker", "app:tasks", program="nohup")
+        self.await_log("has started", 2)
+        worker.send_signal(signal.SIGHUP)
+        worker.send_signal(signal.SIGUSR1)  # the parent forwards signals in order
+        self.events("usr1")
+        self.enqueue("quick")
+        self.events("quick")
+        self.stop(worker)
+
+    def test_as_process_1_it_reaps_orphans(self):
+        container = ["--pid", "--fork", "--kill-child", "--mount-proc"]
+        if subprocess.run(["unshare", *container, "true"], check=False).returncode:
+            self.skipTest("a namespace for process ids needs root")
+        self.enqueue("orphan")
+        self.start(*container, sys.executable, "-m", "fanfold", "worker", "app:tasks", program="unshare")
+        self.events("reaped")
+
     def test_a_job_goes_back_after_the_grace_period(self):
         job = self.enqueue("hold", "other")
         worker = self.worker("--grace 0.1s")
@@ -266,28 +314,89 @@ class Crashing(Processes):
         self.await_log("has started", 3)
         self.stop(worker)
 
-    def test_sys_exit_spares_the_jobs_of_other_queues(self):
+    def test_sys_exit_is_an_ordinary_failure(self):
         self.client.declare("q", max_deliveries=1)
         self.enqueue("hold", "other")
         worker = self.worker()
         [holding] = self.events("hold")
         self.enqueue("leave")
-        self.broker.dead_letters("q", 1)
+        self.enqueue("leave_in_subtask")
+        for letter in self.broker.dead_letters("q", 2):
+            self.assertIn("SystemExit", letter.reason)
         self.enqueue("quick")
-        self.events("quick")  # the replacement does not wait for the other job
+        self.assertEqual(self.events("quick")[0]["pid"], holding["pid"])
         self.write("gate")
-        self.await_end_of(holding)
         self.broker.await_success("other")
-        self.assertEqual([event["pid"] for event in self.events("held")], [holding["pid"]])
         self.stop(worker)
+
+    def test_a_suspect_crashes_only_a_process_of_its_own(self):
+        self.client.declare("q", max_deliveries=3, visibility=2, backoff=0.01)
+        job = self.enqueue("crash")
+        worker = self.worker()
+        self.events("crash", 3)  # it is a suspect after two crashes
+        self.enqueue("hold", "other")
+        [holding] = self.events("hold")
+        self.soon(lambda: self.client.job(job).state == "dead")
+        self.assertEqual(len(self.events("crash")), 5)
+        self.write("gate")
+        self.broker.await_success("other")
+        self.assertEqual([event["pid"] for event in self.events("hold") + self.events("held")], [holding["pid"]] * 2)
+        self.stop(worker)
+
+    def test_a_long_suspect_pauses_no_other_job_and_survives_a_shutdown(self):
+        self.client.declare("q", visibility=2, backoff=0.01)
+        self.enqueue("hold")
+        worker = self.worker()
+        for count in (1, 2):
+            os.kill(self.events("hold", count)[-1]["pid"], signal.SIGKILL)
+        alone = self.events("hold", 3)[-1]
+        self.enqueue("quick")
+        self.assertNotEqual(self.events("quick")[0]["pid"], alone["pid"])
+        worker.terminate()
+        self.await_log("running jobs: 1")
+        self.write("gate")
+        self.exits(worker, 0)
+        self.broker.await_success("q")
+        self.assertEqual([event["pid"] for event in self.events("held")], [alone["pid"]])
 
 
 class Retiring(Processes):
+    def test_only_at_the_limit_is_the_oldest_process_interrupted(self):
+        for _ in range(3):
+            self.enqueue("grow")
+        self.worker("--max-memory 150MiB --freeze-timeout 3s")
+        oldest = self.events("grow", 3)[0]
+        self.await_log("still waits for these jobs: q:0:", 3)
+        self.enqueue("quick")
+        self.events("quick")
+        self.assertNotIn("is interrupted", self.log())
+        self.enqueue("grow")
+        self.await_log(f"worker process {oldest['pid']} is interrupted")
+        self.await_end_of(oldest)
+
     def test_the_process_limit_is_logged(self):
-        self.enqueue("grow")
-        self.enqueue("grow")
+        for _ in range(4):
+            self.enqueue("grow")
         self.worker("--max-memory 150MiB")
         self.await_log("only 0 of 1 worker processes are taking jobs: no replacement can start")
+
+    def test_a_process_is_replaced_after_a_number_of_tasks(self):
+        for _ in range(6):
+            self.enqueue("quick")
+        worker = self.worker("--max-tasks-per-child 2")
+        pids = [event["pid"] for event in self.events("quick", 6)]
+        self.assertEqual([pids.count(pid) for pid in set(pids)], [2, 2, 2])
+        self.broker.await_success("q")
+        self.stop(worker)
+        self.assertNotIn("replacing", self.log())
+
+    def test_a_job_that_overruns_and_finishes_counts(self):
+        self.client.declare("q", max_running_time=1)
+        self.enqueue("overrun")
+        worker = self.worker()
+        self.broker.await_success("q")
+        self.assertEqual(len(self.events("overrun")), 1)
+        self.stop(worker)
 
     def test_a_job_above_the_memory_limit_runs_to_its_end_and_counts(self):
         self.client.declare("q", max_deliveries=1)
@@ -317,15 +426,16 @@ class Retiring(Processes):
         self.broker.await_success("other")
         self.stop(worker)
 
-    def test_a_hanging_job_does_not_hold_other_jobs_forever(self):
+    def test_a_hanging_job_does_not_restart_a_long_one(self):
         self.client.declare("q", max_deliveries=1, max_running_time=1)
-        self.enqueue("hold", "other")
-        self.worker("--freeze-timeout 5s")
+        name = self.enqueue("hold", "other")
+        self.worker("--freeze-timeout 3s")
         [waiting] = self.events("hold")
         self.enqueue("hold", gate="never")
-        self.await_end_of(waiting)
+        self.await_log(f"still waits for these jobs: {name}")
         self.write("gate")
         self.broker.await_success("other")
+        self.assertEqual([event["pid"] for event in self.events("held")], [waiting["pid"]])
 
     def test_the_log_survives_the_logging_configuration(self):
         self.write("app.py", APPLICATION + "import logging.config; logging.config.dictConfig({'version': 1})")
@@ -378,24 +488,35 @@ class Freezing(Processes):
         self.write("unblock")
         self.broker.await_success("q")
         self.broker.await_success("other")
-        self.assertEqual([len(self.events(name)) for name in ("block", "bystander", "import")], [1, 1, 1])
+        self.assertEqual([len(self.events(name)) for name in ("block", "bystander")], [1, 1])
 
     def test_a_task_blocks_the_event_loop_without_a_maximum_running_time(self):
         self.client.declare("q", visibility=3600)
         self.replaced("block_loop", "block", "--freeze-timeout 5s")
 
-    def test_the_child_that_froze_first_may_recover(self):
-        self.client.declare("q", visibility=2)
+    def test_a_frozen_child_is_replaced_and_may_still_finish_its_job(self):
+        self.client.declare("q", visibility=3600)
         self.enqueue("hold")
         worker = self.worker()
-        [first] = self.events("hold")
-        os.kill(first["pid"], signal.SIGSTOP)
-        second = self.events("hold", 2)[1]
-        os.kill(second["pid"], signal.SIGSTOP)
-        self.await_end_of(second)
-        third = self.events("hold", 3)[2]
-        os.kill(first["pid"], signal.SIGCONT)
+        [frozen] = self.events("hold")
+        os.kill(frozen["pid"], signal.SIGSTOP)
+        self.await_log("has started", 2)
+        self.enqueue("quick", "other")
+        self.events("quick")
+        os.kill(frozen["pid"], signal.SIGCONT)
         self.write("gate")
-        self.await_end_of(third)
-        self.assertTrue(is_running(first["pid"]))
+        self.await_end_of(frozen)
+        self.broker.await_success("q")
+        self.assertEqual(len(self.events("hold")), 1)
         self.stop(worker)
+
+    def test_frozen_children_make_room_for_their_replacements(self):
+        self.client.declare("q", max_deliveries=1, visibility=2)
+        for _ in range(4):
+            self.enqueue("freeze")
+        self.worker()
+        frozen = self.events("freeze", 4)
+        self.await_end_of(frozen[-1])
+        self.enqueue("quick")
+        self.events("quick")
+        self.assertTrue(is_running(frozen[0]["pid"]))

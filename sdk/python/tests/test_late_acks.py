@@ -41,7 +41,15 @@ class LateAckTest(FakeNodes):
         self.assertEqual(self.answers_after("lease_ended", lambda delivery: delivery.stopped.wait(LIMIT)), ([], 0))
         self.assertEqual(self.answers_after("lease_ended", fail), ([], 0))
         self.assertEqual(self.answers_after("cancelled", await_stop_unseen), ([], 1))
-        self.assertEqual(self.answers_after("ran_too_long", await_stop_unseen), ([], 1))
+        self.assertEqual(self.answers_after("ran_too_long", await_stop_unseen), (["a"], 0))
+        self.assertEqual(self.answers_after("ran_too_long", lambda delivery: delivery.stopped.wait(LIMIT)), ([], 1))
+
+    def test_a_handler_is_stopped_at_the_maximum_running_time(self):
+        slow = job("a", visibility_ms=3_600_000, max_running_ms=100)
+        broker = Broker(self, taken(slow), respond=refusing("extend", "ran_too_long"))
+        with patch("fanfold._leases.EXTEND_WITHIN", 3600):
+            broker.work(lambda delivery: delivery.stopped.wait(LIMIT))
+            soon(lambda: broker.of("nack"))
 
     def test_an_async_handler_that_returns_before_its_cancellation_arrives_is_acked(self):
         async def block(delivery):

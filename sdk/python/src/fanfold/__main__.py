@@ -3,14 +3,13 @@
 import argparse
 import importlib
 import sys
-from collections.abc import Callable
 from functools import partial
 
-from ._command import add_worker_arguments, run_worker
+from ._command import Work, add_worker_arguments, run_worker
 from ._tasks import Tasks, loading_application
 
 
-def _load(options: argparse.Namespace) -> Callable[[], None]:
+def _load(options: argparse.Namespace) -> Work:
     module, _, name = options.application.partition(":")
     loading_application.set(True)
     tasks = getattr(importlib.import_module(module), name, None)
@@ -21,7 +20,7 @@ def _load(options: argparse.Namespace) -> Callable[[], None]:
         tasks._handlers(options.queues)
     except ValueError as error:
         sys.exit(f"{options.application}: {error}")
-    return partial(tasks.work, options.queues, concurrency=options.concurrency, grace=options.grace)
+    return partial(tasks.work_async, options.queues, concurrency=options.concurrency, grace=options.grace)
 
 
 def main() -> int:

@@ -1,32 +1,31 @@
-"""One worker process. It reports to its parent, retires when it is no longer healthy, and ends with its parent."""
+"""One worker process. It reports to its parent, retires when it is in trouble, and ends with its parent."""
 
+import argparse
+import asyncio
 import math
 import os
 import resource
 import signal
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from typing import Any
 
-from ._background import submit, until
+from ._background import spawn, submit, until
 from ._clock import monotonic, sleep
 from ._handlers import Call
+from ._handover import receive_job, send_job
 from ._isolation import CONFIRM_WITHIN, participants
-from ._leases import SIGNALS_APART
+from ._leases import Lease
 from ._log import log
 from ._loop_monitor import LoopMonitor
 from ._signals import on_signals
-from ._supervisor import REPORT, TICK, State
+from ._supervisor import REPORT, TICK, UNRESPONSIVE_AFTER, WARN_EVERY, Order, State
 from ._wire import FanfoldError, text_of
 from ._worker import HANGS_AFTER, Worker, hangs, observer
 
 BLOCKED_AFTER = 1.0  # the application's loop counts as blocked if one task has occupied it for this long
-
-
-def _peak_memory() -> int:
-    unit = 1 if sys.platform == "darwin" else 1024
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit
 
 
 def _is_refusal(error: BaseException) -> bool:
@@ -34,152 +33,170 @@ def _is_refusal(error: BaseException) -> bool:
     return isinstance(error, FanfoldError) and error.code not in ("stuck", "closed")
 
 
-def _visibility_of(call: Call) -> float:
-    return max(lease.visibility for lease in call.leases)
-
-
-def _postpone_extensions(call: Call, seconds: float) -> None:
-    for lease in call.leases:
-        lease.extend_at = max(lease.extend_at, monotonic() + seconds)
+def _on_unhandled_signal(number: int, _: object) -> None:
+    if number == signal.SIGHUP:
+        signal.raise_signal(signal.SIGTERM)
 
 
 class WorkerProcess:
-    def __init__(self, descriptor: int, max_memory: float, freeze_timeout: float) -> None:
-        self._parent = socket.socket(fileno=descriptor)
+    def __init__(self, options: argparse.Namespace, parent: int, handover: int | None = None) -> None:
+        """With `handover`, the process takes no jobs, and runs only the suspect that it receives on that socket."""
+        self._parent = socket.socket(fileno=parent)
         self._parent.set_inheritable(False)
         self._parent.setblocking(False)
-        self._max_memory = max_memory
-        self._freeze_timeout = freeze_timeout
-        self._interrupt_at = monotonic() + freeze_timeout
+        self._handover = None if handover is None else socket.socket(fileno=handover)
+        self._options = options
+        self._state = State.STARTING
         self._workers: list[Worker] = []  # includes those that have ended, whose handlers may still run
-        self._monitor: LoopMonitor | None = None
+        self._monitor = LoopMonitor()
+        self._handovers: set[asyncio.Future[Any]] = set()
         self._visibility = 0.0  # the longest visibility timeout of the running jobs
-        for number in (signal.SIGUSR1, signal.SIGUSR2):
-            if signal.getsignal(number) == signal.SIG_DFL:
-                signal.signal(number, lambda *_: None)  # subprocesses would inherit SIG_IGN
-        self._report(State.STARTING)  # the parent may have died already
+        self._jobs_done = 0
+        self._is_crowded = False  # the parent could not start a replacement now
+        self._warn_at = math.inf
+        for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGHUP):
+            if signal.getsignal(number) == signal.SIG_DFL:  # subprocesses would inherit SIG_IGN
+                signal.signal(number, _on_unhandled_signal)
+        self._report()  # the parent may have died already
 
-    def run(self, work: Callable[[], None]) -> int:
+    def run(self, work: Callable[[], Coroutine[Any, Any, None]]) -> int:
         """Returns the exit status."""
         if problem := self._memory_problem():
             log.error("before its first job, the worker process %s; raise the limit", problem)
             return 1
         observer.set(self)
-        watch = submit(self._watch())
-        try:
-            with on_signals(wanted=True):
-                log.info("worker process %d has started", os.getpid())
-                self._report(State.WORKING)
-                work()
-            return 0
-        except FanfoldError as error:
-            log.error("%s", error)
-            if _is_refusal(error):
-                self._report(State.REFUSED)
-            return 1
-        finally:
-            watch.cancel()
-            self._report(State.FINISHED)
+        with on_signals(wanted=True):
+            log.info("worker process %d has started", os.getpid())
+            self._report(State.RETIRING if self._handover else State.WORKING)
+            watch = submit(self._watch())
+            try:
+                self._monitor.run(work())
+                return 0
+            except FanfoldError as error:
+                log.error("%s", error)
+                self._report(State.REFUSED if _is_refusal(error) else State.FINISHED)
+                return 1
+            finally:
+                watch.cancel()
+                self._report(State.FINISHED)
 
     def attach(self, worker: Worker) -> None:
-        self._monitor = self._monitor or LoopMonitor(self._freeze_timeout)
         self._workers.append(worker)
+        worker.paused = self._state > State.WORKING
 
     def before_call(self, call: Call) -> None:
-        if (visibility := _visibility_of(call)) > self._visibility:
-            self._visibility = visibility
-            self._report(State.WORKING)
+        if call.leases[0].visibility > self._visibility:
+            self._visibility = call.leases[0].visibility
+            self._report()
 
-    def _report(self, state: State) -> None:
+    def after_call(self) -> None:
+        self._jobs_done += 1
+        if self._jobs_done >= self._options.max_tasks_per_child and not (self._is_crowded and self._calls()):
+            self._retire(None)
+
+    def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[bool]:
+        sending = spawn(send_job(self._parent, REPORT.pack(self._state, self._visibility), topic, lease, cancelled))
+        self._handovers.add(sending)
+        sending.add_done_callback(self._handovers.discard)
+        return sending
+
+    def _calls(self) -> list[Call]:
+        return [call for worker in self._workers for call in worker.calls()]
+
+    def _report(self, state: State = State.STARTING) -> None:
+        self._state = max(self._state, state)
         try:
-            self._parent.send(REPORT.pack(state, self._visibility))
+            self._parent.send(REPORT.pack(self._state, self._visibility))
         except BlockingIOError:  # the parent is suspended
             pass
         except OSError:  # the parent has died
             os.killpg(0, signal.SIGKILL)
 
-    def _memory_problem(self) -> str | None:
-        peak = _peak_memory()
-        return f"has used {peak >> 20} MiB, which exceeds --max-memory" if peak > self._max_memory else None
+    def _retire(self, problem: str | None) -> None:
+        if problem and self._state is State.WORKING:
+            log.warning("worker process %d %s; it will exit after its remaining jobs", os.getpid(), problem)
+        self._warn_at = min(self._warn_at, monotonic() + self._options.freeze_timeout)
+        for worker in self._workers:
+            worker.paused = True
+        self._report(State.RETIRING)
 
-    def _problem(self, workers: list[Worker], monitor: LoopMonitor) -> str | None:
-        for worker in workers:
+    def _memory_problem(self) -> str | None:
+        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+        return f"has used {peak >> 20} MiB, which exceeds --max-memory" if peak > self._options.max_memory else None
+
+    def _problem(self) -> str | None:
+        if call := next(filter(hangs, self._calls()), None):
+            return f"is still running job {call.leases[0].name}, which was told to stop"
+        for worker in self._workers:
             if worker.failure and not _is_refusal(worker.failure):
                 return f"has lost a subscription ({text_of(worker.failure)})"
-            if call := next(filter(hangs, worker.calls()), None):
-                return f"is still running job {call.leases[0].name}, which was told to stop"
-        if monitor.blocked_for > self._freeze_timeout:
-            return "has an async task that blocks the event loop"
-        if monitor.has_hanging_thread():
-            return "is still running a cancelled call of asyncio.to_thread or run_in_executor"
+        if self._monitor.blocked_for > UNRESPONSIVE_AFTER:
+            return "has an async task that blocks the event loop (use a plain function)"
+        return self._monitor.thread_problem() or self._memory_problem()
+
+    def _obey(self) -> None:
         with suppress(OSError):
-            if self._parent.recv(1):
-                return "is no longer needed, because a frozen process has recovered"
-        return self._memory_problem()
+            for order in self._parent.recv(64):
+                self._is_crowded = order == Order.CROWDED or (self._is_crowded and order != Order.UNCROWDED)
+                if order == Order.RETIRE:
+                    self._retire("was frozen, and has been replaced")
+                elif order == Order.INTERRUPT:
+                    for worker in self._workers:
+                        worker.stop(at_once=True)
 
-    async def _handle_blocked_loop(self, calls: list[Call], monitor: LoopMonitor) -> None:
-        """Once the blocking job must stop, treats the jobs that wait for the loop as if their process had crashed.
+    async def _watch(self) -> None:
+        """Runs in the library's thread, so it works even if an async task blocks the main thread."""
+        if self._handover:
+            receiving = spawn(receive_job(self._handover, self._workers))
+            self._handovers.add(receiving)
+            receiving.add_done_callback(self._handovers.discard)
+        while not participants:
+            self._report()
+            await sleep(TICK)
+        while participants:
+            self._monitor.tick()
+            self._obey()
+            if self._state is State.WORKING and (problem := self._problem()):
+                self._retire(problem)
+            self._visibility = max((call.leases[0].visibility for call in self._calls()), default=0)
+            self._report()
+            await self._wind_down()
+            await sleep(TICK)
+        self._report(State.FINISHED)
 
-        That costs them no attempt. After their maximum running time, an extension or a nack would count as a timeout.
+    async def _wind_down(self) -> None:
+        """Ends a retiring process once its healthy jobs have ended.
+
+        It shuts down only then, because during a shutdown failures do not count as attempts and the grace period
+        applies. So a job that always exceeds the memory limit would never end.
         """
-        on_loop = [call for call in calls if call.needs_loop]
-        suspects = monitor.suspects(on_loop)
-        waiting = set(on_loop).difference(suspects)
-        if HANGS_AFTER < monitor.blocked_for <= HANGS_AFTER + TICK:
-            log.warning("an async task blocks the event loop of worker process %d; use a plain function", os.getpid())
-        if any(call.stopped for call in suspects):
-            for call in waiting:
-                _postpone_extensions(call, 3 * TICK)
-        is_hopeless = monitor.blocked_for > (HANGS_AFTER if any(map(hangs, suspects)) else self._freeze_timeout)
-        if is_hopeless and all(call.needs_loop or hangs(call) for call in calls):
+        calls = self._calls()
+        blocked_for = self._monitor.blocked_for
+        stalled = [call for call in calls if call.needs_loop and blocked_for > BLOCKED_AFTER]
+        for lease in (call.leases[0] for call in stalled if len(stalled) > 1):
+            # Any of them may be the cause. An extension after its running time would count as an attempt, whereas
+            # silence counts as a crash, and the broker then finds the cause by isolation.
+            if monotonic() + BLOCKED_AFTER > lease.overruns_at:
+                lease.extend_at = monotonic() + 3 * TICK
+        is_overdue = any(hangs(call) or monotonic() > call.leases[0].overruns_at + HANGS_AFTER for call in stalled)
+        is_hopeless = (is_overdue and blocked_for > HANGS_AFTER) or blocked_for > self._options.freeze_timeout
+        healthy = [call for call in calls if not hangs(call) and not (is_hopeless and call in stalled)]
+        if is_hopeless:
+            self._retire("has an async task that blocks the event loop (use a plain function)")
+        if healthy and monotonic() > self._warn_at:
+            self._warn_at = monotonic() + WARN_EVERY
+            names = ", ".join(sorted(call.leases[0].name for call in healthy))
+            log.warning("worker process %d is retiring, and still waits for these jobs: %s", os.getpid(), names)
+        if self._state is State.WORKING or healthy or (self._handovers and not is_hopeless):
+            return
+        if is_hopeless:
             log.warning("worker process %d exits, because its event loop is still blocked", os.getpid())
-            for call in waiting:
-                _postpone_extensions(call, math.inf)
+            for call in stalled:
+                call.leases[0].extend_at = math.inf
             await sleep(TICK)  # another thread writes the log
             await until(lambda: not any(worker.has_unconfirmed_results() for worker in participants), CONFIRM_WITHIN)
             self._report(State.FINISHED)
             os._exit(1)
-
-    def _limit_hang(self, workers: list[Worker], calls: list[Call]) -> None:
-        """The other jobs cannot finish if they wait for a lock that a hanging job holds."""
-        if not any(map(hangs, calls)):
-            self._interrupt_at = monotonic() + self._freeze_timeout
-        elif monotonic() > self._interrupt_at:
-            self._interrupt_at = math.inf
-            log.warning("worker process %d interrupts its jobs, because one has hung for --freeze-timeout", os.getpid())
-            for worker in workers:
-                worker.stop(at_once=True)
-
-    async def _watch(self) -> None:
-        """Runs in the library's thread, so it works even if an async task blocks the main thread.
-
-        A retiring process shuts down only after its jobs have ended. During a shutdown, failures do not count as
-        attempts and the grace period applies, so a job that always exceeds the memory limit would never end.
-        """
-        state = State.WORKING
-        while not participants or not (monitor := self._monitor):
-            self._report(state)
-            await sleep(TICK)
-        busy_at = monotonic()
-        while workers := [worker for worker in participants if isinstance(worker, Worker)]:
-            calls = [call for worker in self._workers for call in worker.calls()]
-            self._visibility = max(map(_visibility_of, calls), default=0)
-            monitor.tick()
-            is_blocked = monitor.blocked_for > BLOCKED_AFTER
-            if state is State.WORKING and (problem := self._problem(workers, monitor)):
-                log.warning("worker process %d %s; it will exit after its remaining jobs", os.getpid(), problem)
-                state = State.RETIRING
-            if state is State.WORKING or not all(hangs(call) for worker in workers for call in worker.calls()):
-                busy_at = monotonic()
-            for worker in workers:
-                waits_for_loop = is_blocked and any(call.needs_loop for call in worker.calls())
-                worker.paused = waits_for_loop or state is State.RETIRING
-                worker.resume()
-                if state is State.RETIRING and monotonic() - busy_at > 2 * SIGNALS_APART:
-                    worker.stop()
-            self._limit_hang(workers, calls)
-            self._report(state)
-            if is_blocked:
-                await self._handle_blocked_loop(calls, monitor)
-            await sleep(TICK)
-        self._report(State.FINISHED)
+        if not any(worker.has_unconfirmed_results() for worker in participants):
+            for worker in self._workers:
+                worker.stop()

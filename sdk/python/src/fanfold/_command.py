@@ -6,10 +6,13 @@ import math
 import os
 import re
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
+from typing import Any
 
 from ._log import log
+
+Work = Callable[[], Coroutine[Any, Any, None]]
 
 BYTES = {"MiB": 1 << 20, "GiB": 1 << 30, "MB": 10**6, "GB": 10**9}
 SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
@@ -47,6 +50,13 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
         help="replace a process whose resident memory has exceeded this size, such as 1GiB (default: no limit)",
     )
     add(
+        "--max-tasks-per-child",
+        type=partial(_count, 10**9),
+        default=math.inf,
+        metavar="N",
+        help="replace a process after it has finished this many jobs (default: no limit)",
+    )
+    add(
         "--grace",
         type=partial(_quantity, SECONDS, 0, "a duration such as 30s or 5m"),
         metavar="TIME",
@@ -57,7 +67,7 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
         type=partial(_quantity, SECONDS, 1, "a duration of at least 1s, such as 10m"),
         default=600,
         metavar="TIME",
-        help="end a process that is unresponsive or has a hanging task for this long (default: 10m)",
+        help="end a process that is unresponsive for this long (default: 10m)",
     )
 
 
@@ -68,7 +78,7 @@ def _log_unless_configured() -> None:
         log.setLevel(log.level or logging.INFO)
 
 
-def run_worker(options: argparse.Namespace, load: Callable[[], Callable[[], None]]) -> int:
+def run_worker(options: argparse.Namespace, load: Callable[[], Work]) -> int:
     """Runs the parent or a child, and returns its exit status.
 
     Only a child calls `load`, which imports and checks the application, and returns the function that works.
@@ -79,11 +89,11 @@ def run_worker(options: argparse.Namespace, load: Callable[[], Callable[[], None
     from ._child import WorkerProcess
     from ._supervisor import PARENT_SOCKET, Supervisor
 
-    descriptor = os.environ.pop(PARENT_SOCKET, None)
-    if descriptor is None:
+    descriptors = os.environ.pop(PARENT_SOCKET, None)
+    if descriptors is None:
         _log_unless_configured()
         return Supervisor(options.processes, options.grace, options.freeze_timeout).run()
-    process = WorkerProcess(int(descriptor), options.max_memory, options.freeze_timeout)
+    process = WorkerProcess(options, *map(int, descriptors.split()))
     work = load()
     _log_unless_configured()
     return process.run(work)

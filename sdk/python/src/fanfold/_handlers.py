@@ -6,7 +6,7 @@ import queue
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
-from contextvars import Context, ContextVar
+from contextvars import Context
 from functools import partial
 from typing import Any
 
@@ -23,9 +23,6 @@ from ._wire import leaves_of, text_of
 
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 RETURNED_AFTER_STOP = "job %s is not acknowledged, because its handler has seen job.stopped and may have returned early"
-
-# Set in async handlers. It is only an id, so that a context that outlives the call does not keep the jobs in memory.
-current_call_id: ContextVar[int] = ContextVar("fanfold_call")
 
 
 def is_unstarted(result: object) -> bool:
@@ -49,7 +46,6 @@ class Call:
         self.jobs: dict[Job[Any], Lease] = {}
         self.task: asyncio.Task[None] | None = None
         self.needs_loop = False  # it cannot continue while the program's loop is blocked
-        self.task_id = 0  # identifies the task after its cancellation too
         self.fatal: BaseException | None = None  # it ends the worker
         self._claim = threading.Lock()
 
@@ -153,8 +149,6 @@ async def result_of(work: Awaitable[object]) -> object:
 
 async def _cancellable(call: Call, work: Awaitable[object]) -> object:
     call.task = asyncio.current_task()
-    call.task_id = id(call.task)
-    current_call_id.set(id(call))
     try:
         return await work
     finally:

@@ -50,7 +50,7 @@ ANNOUNCE_AFTER = 0.2
 SIGNALS_APART = 0.25
 # How long a worker remembers a success whose ack was refused, and waits for a handler that has lost its lease.
 LATE_ACK_WITHIN = 600.0
-# The codes with which the broker stops a job. No ack counts after them.
+# The codes with which the broker stops a job. An ack that is refused with one of them is not repeated.
 FINAL_STOPS = ("cancelled", "ran_too_long")
 
 # What an extension can report about a marked job. These are the names of its fields.
@@ -120,6 +120,7 @@ class Lease:
         self.interval = min(self.visibility / 3, EXTEND_WITHIN)
         self.confirmed_at = sent_at  # when the last confirmed request was sent; the time-out began later
         self.extend_at = sent_at + self.interval
+        self.overruns_at = math.inf  # when the handler exceeds the maximum running time
         self.attempts = 0  # extensions since the last confirmed one
         self.verdict: Verdict | None = None
         # The text and the traceback of the handler's error. They are logged once the verdict is final.
@@ -148,9 +149,19 @@ class Lease:
 
     @property
     def may_ack_late(self) -> bool:
-        """Whether only the lease has ended, and the handler has not seen that, so that it does all its work."""
-        has_ended = self._ended is not None and self._ended.code == "lease_ended"
-        return has_ended and not self.ran_too_long and not self.stopped.noticed
+        """Whether the lease or the running time has ended, unseen by the handler, so that it does all its work."""
+        has_ended = self._ended is not None and self._ended.code in ("lease_ended", "ran_too_long")
+        return has_ended and not self.stopped.noticed
+
+    @property
+    def may_be_healthy(self) -> bool:
+        """Whether the handler has only lost its lease, which is no sign that it hangs."""
+        return self.may_ack_late and not self.ran_too_long
+
+    def begin(self) -> None:
+        """Plans an extension for the end of the maximum running time. The broker refuses it, unless that was raised."""
+        self.overruns_at = monotonic() + self.taken.get("max_running_ms", math.inf) / 1000
+        self.extend_at = min(self.extend_at, self.overruns_at)
 
     def stop(self, reason: FanfoldError, sure: bool = True) -> None:
         """Tells the handler to stop."""
@@ -417,8 +428,10 @@ class Leases:
                     lease.report = None
                 # The success of an earlier extension must not delay the repetition of a report.
                 unannounced = self.shutdown.is_set() and lease.outcomes and not shutting_down
+                if sent_at >= lease.overruns_at:
+                    lease.overruns_at = math.inf  # the limit has been raised
                 if not lease.report and not unannounced:
-                    lease.extend_at = lease.confirmed_at + lease.interval
+                    lease.extend_at = min(lease.confirmed_at + lease.interval, lease.overruns_at)
             elif not error.temporary:
                 self._extension_refused(lease, report, error)
         return not all(error and error.temporary for error in errors)

@@ -1,73 +1,68 @@
-"""Finds the hangs that cancelling an async task cannot end: a blocked event loop, and a call in the loop's threads."""
+"""Runs the application's event loop, and finds the hangs that cancelling an async task cannot end."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+import os
+from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
 from ._clock import monotonic
-from ._handlers import Call, current_call_id
+from ._leases import Lease
+from ._signals import signalled
 from ._supervisor import TICK
 from ._tasks import running_job
 from ._wire import T
 from ._worker import HANGS_AFTER
 
+THREADS = min(32, (os.cpu_count() or 1) + 4)  # as in asyncio's own executor
 
-class _Executor(ThreadPoolExecutor):
-    """Records the calls that continue after asyncio has tried to cancel them."""
 
-    def __init__(self, freeze_timeout: float) -> None:
-        super().__init__(thread_name_prefix="asyncio")
-        self._freeze_timeout = freeze_timeout
-        self.deadlines: dict[Future[Any], float] = {}
+class LoopMonitor(ThreadPoolExecutor):
+    """It is also the loop's executor, which tells it of the calls of asyncio.to_thread and run_in_executor."""
+
+    def __init__(self) -> None:
+        super().__init__(THREADS, thread_name_prefix="asyncio")
+        self.blocked_for = 0.0  # counted in ticks, which leaves out the time in which the whole process is frozen
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._responded = True
+        self._task: asyncio.Task[Any] | None = None
+        self._calls: dict[Future[Any], Lease] = {}
+
+    def run(self, work: Coroutine[Any, Any, None]) -> None:
+        """Unlike asyncio.run, it survives sys.exit() in a task that a handler has created."""
+        self._loop = loop = asyncio.new_event_loop()
+        asyncio.set_event_loop(loop)
+        loop.set_default_executor(self)
+        main = loop.create_task(work)
+        while not main.done():
+            try:
+                loop.run_until_complete(main)
+            except SystemExit:  # the handler that awaits the task gets it too
+                if signalled():  # the application's own signal handler wants to exit
+                    raise
+        main.result()
 
     def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         future = super().submit(function, *args, **kwargs)
-        job = running_job.get(None)
-
-        def cancel() -> bool:
-            # A task that gives up on a slow call is healthy, as long as the pool has other threads.
-            is_urgent = (job and job._lease.stop_reason) or len(self.deadlines) + 1 >= self._max_workers
-            self.deadlines[future] = monotonic() + (HANGS_AFTER if is_urgent else self._freeze_timeout)
-            future.add_done_callback(lambda done: self.deadlines.pop(done, None))
-            return Future.cancel(future)
-
-        vars(future)["cancel"] = cancel
-        future.add_done_callback(lambda done: vars(done).pop("cancel"))  # the cycle would keep the result in memory
+        if job := running_job.get(None):
+            self._calls[future] = job._lease
+            future.add_done_callback(self._calls.pop)
         return future
 
-
-class LoopMonitor:
-    """It is created on the application's loop, and then used by the library's thread."""
-
-    def __init__(self, freeze_timeout: float) -> None:
-        self.blocked_for = 0.0  # counted in ticks, which leaves out the time in which the whole process is frozen
-        self._loop = asyncio.get_running_loop()
-        self._responded = True
-        self._task: asyncio.Task[Any] | None = None
-        self._executor = _Executor(freeze_timeout)
-        self._loop.set_default_executor(self._executor)
+    def thread_problem(self) -> str | None:
+        """A task that gives up on a slow call is healthy, as long as the pool has other threads."""
+        left = [lease for future, lease in self._calls.copy().items() if lease.verdict and future.running()]
+        if len(left) >= THREADS or any(monotonic() > lease.stopped_at + HANGS_AFTER for lease in left):
+            return "is still running a cancelled call of asyncio.to_thread or run_in_executor"
+        return None
 
     def tick(self) -> None:
+        assert self._loop
         task = asyncio.current_task(self._loop)
-        has_progressed = self._responded or task is not self._task
-        self.blocked_for = 0 if has_progressed else self.blocked_for + TICK
+        self.blocked_for = 0 if self._responded or task is not self._task else self.blocked_for + TICK
         self._task = task
         if self._responded:
             self._responded = False
             with suppress(RuntimeError):  # the loop has just been closed
-                self._loop.call_soon_threadsafe(self._respond)
-
-    def _respond(self) -> None:
-        self._responded = True
-
-    def suspects(self, calls: list[Call]) -> list[Call]:
-        """Returns the call that blocks the loop, or all calls if that is unknown."""
-        # Since Python 3.12, the context also identifies the tasks that a handler has created.
-        context: Mapping[object, int] = getattr(self._task, "get_context", dict)()
-        owner = context.get(current_call_id)
-        return [call for call in calls if id(call) == owner or call.task_id == id(self._task)] or calls
-
-    def has_hanging_thread(self) -> bool:
-        return any(monotonic() > deadline for deadline in self._executor.deadlines.copy().values())
+                self._loop.call_soon_threadsafe(setattr, self, "_responded", True)

@@ -1,7 +1,7 @@
 """The parent of the worker processes. It holds no jobs, and never connects to a broker.
 
 Each child is a new interpreter that runs the parent's command line again, so children share no connection or lock.
-A child reports its state over a socket several times a second. The parent sends a byte to make it retire.
+A child reports its state over a socket several times a second, and the parent sends orders of one byte.
 Each child leads a session, so that the subprocesses of its tasks can be killed with it. A mere process group would
 be stopped when it reads from the terminal, as a debugger does.
 """
@@ -23,13 +23,15 @@ from ._clock import monotonic
 from ._log import log
 from ._signals import ECHO
 
-PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptor
+PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptors
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
 REPORT = struct.Struct("If")  # a child's state, and the longest visibility timeout of its running jobs or 0
 TICK = 0.1
+UNRESPONSIVE_AFTER = 10.0  # a child is in trouble once it is frozen, or its event loop is blocked, for this long
+SUSPECT_WAITS = 10.0  # how long a suspect waits for room, before it goes back so that other workers can take it
 WARN_AFTER = 10.0  # how long too few children may be taking jobs before the parent logs it
 WARN_EVERY = 60.0
-RESTART_INTERVAL = 1.0  # the shortest time between two rounds of starts, so that crashes do not become a busy loop
+RESTART_PAUSE = 1.0  # keeps crashes from becoming a busy loop
 EXIT_WITHIN = 5.0  # how long a child that has finished may wait for its threads and exit handlers
 SETTLE_WITHIN = 15.0  # how long after the grace period a child may take to return its jobs
 
@@ -42,6 +44,13 @@ class State(IntEnum):
     RETIRING = 2  # it takes no more jobs, and needs a replacement
     FINISHED = 3  # it holds no jobs, and is about to exit
     REFUSED = 4  # like FINISHED, after an error that a replacement would get too, such as a wrong password
+
+
+class Order(IntEnum):
+    RETIRE = 0
+    INTERRUPT = 1  # return the running jobs, and exit
+    CROWDED = 2  # no replacement could start now, so do not retire merely because of --max-tasks-per-child
+    UNCROWDED = 3
 
 
 def _kill_group_on_close(reader: int, group: int) -> None:
@@ -57,14 +66,18 @@ def _kill_group_on_close(reader: int, group: int) -> None:
 
 
 class Child:
-    def __init__(self, worker_id: str) -> None:
+    def __init__(self, worker_id: str, handover: list[int]) -> None:
+        """`handover` has the socket on which the child receives its only job, or is empty."""
         self.state = State.STARTING
+        self.is_isolated = bool(handover)
         # Times are counted in ticks, so that the time in which the parent is suspended is left out.
         self.age = 0.0
         self.silent_for = 0.0
-        self.frozen = False  # it has been silent for so long that all its leases have expired
+        self.retiring_for = 0.0
+        self.visibility = 0.0
+        self.suspects: list[int] = []  # the sockets that it has sent for jobs that need a process of their own
         self.signals: list[int] = []  # to forward once it has started, because SIGUSR1 kills until it has a handler
-        self._visibility = 0.0
+        self._orders = {Order.UNCROWDED}
         self._killed = False
         with ExitStack() as ours, ExitStack() as theirs:
             self._socket, peer = socket.socketpair()
@@ -74,10 +87,11 @@ class Child:
             reader, writer = os.pipe()
             ours.callback(os.close, writer)
             theirs.callback(os.close, reader)
+            descriptors = " ".join(map(str, [peer.fileno(), *handover]))
             self.process = subprocess.Popen(
                 [sys.executable, *sys.orig_argv[1:]],
-                env={**os.environ, "FANFOLD_WORKER_ID": worker_id, PARENT_SOCKET: str(peer.fileno())},
-                pass_fds=[peer.fileno(), reader],
+                env={**os.environ, "FANFOLD_WORKER_ID": worker_id, PARENT_SOCKET: descriptors},
+                pass_fds=[peer.fileno(), reader, *handover],
                 start_new_session=True,
             )
             _kill_group_on_close(reader, self.process.pid)
@@ -88,6 +102,7 @@ class Child:
         status = self.process.poll()  # first, so that the last report is not missed
         self.age += TICK
         self.silent_for += TICK
+        self.retiring_for += TICK * (self.state is State.RETIRING)
         self._read_reports()
         if status is not None:
             with suppress(ProcessLookupError, PermissionError):
@@ -101,25 +116,28 @@ class Child:
                 self.kill(f"is still importing the application after {self.age:.0f} seconds (--freeze-timeout)")
         elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
-        elif not self.frozen and 0 < self._visibility < self.silent_for:
-            self.frozen = True
-            message = "worker process %d is frozen beyond its jobs' visibility timeout; a call may be holding the GIL"
-            log.warning(message, self.process.pid)
+        elif self.silent_for > UNRESPONSIVE_AFTER and self.state is State.WORKING:
+            log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
+            self.state = State.RETIRING
+            self.order(Order.RETIRE)
         return status
 
     def _read_reports(self) -> None:
         with suppress(BlockingIOError, ConnectionResetError):
-            while reports := self._socket.recv(512 * REPORT.size):
-                for state, visibility in REPORT.iter_unpack(reports):
+            while (received := socket.recv_fds(self._socket, 512 * REPORT.size, 1))[0]:
+                self.suspects += received[1]
+                for state, self.visibility in REPORT.iter_unpack(received[0]):
                     self.state = State(max(self.state, state))
-                    self._visibility = visibility
                 self.silent_for = 0
-                self.frozen = False
 
-    def retire(self) -> None:
-        self.state = State.RETIRING
+    def order(self, order: Order) -> bool:
+        """Sends an order, and returns True, unless the child has it already."""
+        if order in self._orders:
+            return False
+        self._orders = (self._orders - {Order.CROWDED, Order.UNCROWDED}) | {order}
         with suppress(OSError):  # it has just exited
-            self._socket.send(b"r")
+            self._socket.send(bytes([order]))
+        return True
 
     def kill(self, reason: str) -> None:
         if not self._killed:
@@ -131,11 +149,13 @@ class Child:
 class Supervisor:
     def __init__(self, processes: int, grace: float | None, freeze_timeout: float) -> None:
         self._processes = processes
+        self._spare = processes + 2  # the limit on retiring children, and that on children with a suspect
         self._grace = grace
         self._freeze_timeout = freeze_timeout
         # With one id, the children count as one worker in the scaling advice.
         self._worker_id = os.environ.get("FANFOLD_WORKER_ID") or secrets.token_hex(16)
         self._children: list[Child] = []
+        self._suspects: dict[int, float] = {}  # the sockets of suspects that wait for a child, and since when
         self._signals: list[int] = []  # the loop handles them, so that none arrives while a child is half started
         self._start_time: float | None = None  # the duration of the slowest successful start
         self._warn_at = math.inf
@@ -146,12 +166,13 @@ class Supervisor:
 
     def run(self) -> int:
         """Keeps the children running until a shutdown, and returns the exit status."""
-        for number in FORWARDED:
-            signal.signal(number, lambda received, _: self._signals.append(received))
+        handled = FORWARDED if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN else (*FORWARDED, signal.SIGHUP)
+        for number in handled:
+            signal.signal(number, lambda got, _: self._signals.append(signal.SIGTERM if got == signal.SIGHUP else got))
         while self._stopped_at is None or self._children:
             if self._stopped_at is None:
-                self._remove_surplus()
                 self._start_missing()
+                self._isolate_suspects()
                 self._warn_of_shortage()
             elif self._grace is not None and monotonic() > self._stopped_at + self._grace + SETTLE_WITHIN:
                 self._kill_all("is still running after the grace period")
@@ -160,7 +181,8 @@ class Supervisor:
                 self._forward(self._signals.pop(0))
             for child in list(self._children):
                 self._poll(child)
-        for number in FORWARDED:
+            self._reap_orphans()
+        for number in handled:
             signal.signal(number, signal.SIG_IGN)  # a late signal must not replace the exit status
         return self._status
 
@@ -173,51 +195,75 @@ class Supervisor:
                 child.process.terminate()
         while child.signals and child.state > State.STARTING:
             child.process.send_signal(child.signals.pop(0))
+        while child.suspects:
+            self._suspects[child.suspects.pop(0)] = monotonic()
         if status is not None:
             self._children.remove(child)
             self._exited(child, status)
 
-    def _working(self) -> list[Child]:
-        return [child for child in self._children if child.state is State.WORKING and not child.frozen]
-
-    def _remove_surplus(self) -> None:
-        """Keeps the children that froze first, because their jobs may still succeed and be acknowledged late.
-
-        The others are probably running redeliveries of those jobs, and would leave no capacity for replacements.
-        """
-        frozen = [child for child in self._children if child.frozen]
-        frozen.sort(key=lambda child: child.silent_for, reverse=True)
-        for child in frozen[self._processes :]:
-            child.kill("is frozen, and so are too many others")
-        for child in self._working()[self._processes :]:
-            child.retire()
+    def _reap_orphans(self) -> None:
+        """In a container, process 1 inherits the subprocesses of children that have ended."""
+        with suppress(ChildProcessError):
+            while os.getpid() == 1 and (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)):
+                if any(child.process.pid == ended.si_pid for child in self._children):
+                    return  # its next poll needs the status
+                os.waitpid(ended.si_pid, 0)
 
     def _warn_of_shortage(self) -> None:
-        working = len(self._working())
+        working = sum(child.state is State.WORKING for child in self._children)
         if working >= self._processes or self._start_time is None:
             self._warn_at = monotonic() + WARN_AFTER
         elif monotonic() > self._warn_at:
             self._warn_at = monotonic() + WARN_EVERY
-            if len(self._children) < 2 * self._processes or any(c.state is State.STARTING for c in self._children):
+            if any(child.state is State.STARTING for child in self._children) or self._start_at > monotonic():
                 reason = "the others have not imported the application yet"
             else:
                 reason = "no replacement can start until an old process has finished its jobs; raise --processes"
             log.warning("only %d of %d worker processes are taking jobs: %s", working, self._processes, reason)
 
     def _start_missing(self) -> None:
-        """A retiring or frozen child is replaced at once, because its job may be long. The total at most doubles."""
-        if monotonic() < self._start_at:
-            return
-        responsive = [child for child in self._children if not child.frozen]
-        active = sum(child.state not in (State.RETIRING, State.FINISHED) for child in responsive)
-        for _ in range(min(self._processes - active, 2 * self._processes - len(self._children))):
-            self._start_at = monotonic() + RESTART_INTERVAL
-            try:
-                self._children.append(Child(self._worker_id))
-            except OSError as error:
-                if not self._children:
-                    raise
-                log.error("cannot start a worker process: %s; trying again", error)
+        """A retiring child is replaced at once, because its jobs may be long."""
+        pool = [child for child in self._children if not child.is_isolated]
+        retiring = [child for child in pool if child.state in (State.RETIRING, State.FINISHED)]
+        for child in pool:
+            child.order(Order.CROWDED if len(retiring) >= self._spare else Order.UNCROWDED)
+        missing = self._processes - len(pool) + len(retiring)
+        room = self._processes + self._spare - len(pool)
+        for _ in range(min(missing, room) if monotonic() > self._start_at else 0):
+            self._start([])
+        if missing > room and not self._kill_frozen(retiring) and all(c.state is State.RETIRING for c in retiring):
+            oldest = max(retiring, key=lambda child: child.retiring_for)
+            if oldest.retiring_for > self._freeze_timeout and oldest.order(Order.INTERRUPT):
+                log.warning("worker process %d is interrupted, because too many are retiring", oldest.process.pid)
+
+    def _isolate_suspects(self) -> None:
+        for suspect, since in list(self._suspects.items()):
+            pool = [child for child in self._children if child.is_isolated]
+            if len(pool) < self._spare:
+                self._start([suspect])
+            elif self._kill_frozen(pool) or monotonic() < since + SUSPECT_WAITS:
+                continue
+            del self._suspects[suspect]
+            os.close(suspect)
+
+    def _kill_frozen(self, pool: list[Child]) -> bool:
+        """Makes room at the cost of a child whose leases have all expired, and returns whether there is one.
+
+        It spares those that froze first, because their jobs may still succeed and be acknowledged late.
+        """
+        frozen = [child for child in pool if child.silent_for > max(child.visibility, UNRESPONSIVE_AFTER)]
+        if frozen:
+            min(frozen, key=lambda child: child.silent_for).kill("is frozen, and another process needs its place")
+        return bool(frozen)
+
+    def _start(self, handover: list[int]) -> None:
+        try:
+            self._children.append(Child(self._worker_id, handover))
+        except OSError as error:
+            if not self._children:
+                raise
+            self._start_at = monotonic() + RESTART_PAUSE
+            log.error("cannot start a worker process: %s; trying again", error)
 
     def _exited(self, child: Child, status: int) -> None:
         how = f"exited with status {status}" if status >= 0 else f"was killed by signal {-status}"
@@ -232,7 +278,9 @@ class Supervisor:
             self._status = 1
             self._shut_down(signal.SIGTERM)
         elif status or child.state is not State.FINISHED:
-            log.warning("worker process %d %s; replacing it", child.process.pid, how)
+            self._start_at = max(self._start_at, monotonic() + RESTART_PAUSE - child.age)
+            sequel = " while it ran a job alone" if child.is_isolated else "; replacing it"
+            log.warning("worker process %d %s%s", child.process.pid, how, sequel)
 
     def _forward(self, number: int) -> None:
         if number not in (signal.SIGINT, signal.SIGTERM):

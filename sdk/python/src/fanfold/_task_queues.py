@@ -15,6 +15,7 @@ from ._options import QueueOptions, SubscribeOptions
 from ._signals import on_signals, signalled
 from ._transport import Transport, backoff
 from ._wire import FanfoldError, Json, queue_path
+from ._worker import runs_tasks
 
 RETRIES: QueueOptions = {"max_deliveries": 17, "backoff": 10, "max_backoff": 3600}  # about eight hours
 SHORT_RETRIES = 600  # seconds; a rolling deploy can take this long
@@ -155,6 +156,7 @@ class TaskQueues:
 
     async def _subscribe(self, queue: str, handler: Handler, options: SubscribeOptions) -> BaseException | None:
         """Returns the error, because a SystemExit in an asyncio task would cut off the other queues' jobs."""
+        runs_tasks.set(True)
         try:
             if await self._wait_for_queue(queue, options):
                 self._limits[queue] = submit(_check_retries(self._client._session.transport, queue))

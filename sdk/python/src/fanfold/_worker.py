@@ -21,7 +21,7 @@ from ._options import Decode, Flag, Middleware
 from ._signals import signalled
 from ._takes import OPEN_TAKE, Takes
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, Duration, FanfoldError, chunks, queue_path, seconds, text_of
+from ._wire import MAX_BATCH, Duration, FanfoldError, Json, chunks, queue_path, seconds, text_of
 
 TICK = 0.05
 LAST_ATTEMPT_PAUSE = 1.0  # the longest pause in taking after a last attempt was given back
@@ -32,6 +32,7 @@ STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time afte
 HANGS_AFTER = 5.0  # a worker process is replaced if one handler continues for this time after it was told to stop
 
 current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", default=None)  # is set in handlers
+runs_tasks = ContextVar("fanfold_runs_tasks", default=False)  # is set while a subscription for tasks is made
 
 
 class Observer(Protocol):
@@ -42,6 +43,12 @@ class Observer(Protocol):
 
     def before_call(self, call: Call) -> None:
         """Is called in the library's thread, before the handler can freeze the process."""
+
+    def after_call(self) -> None:
+        """Is called in the library's thread, before the worker takes another job."""
+
+    def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[bool]:
+        """Gives a marked job to a process of its own. The result says whether that process has it."""
 
 
 observer: ContextVar[Observer | None] = ContextVar("fanfold_observer", default=None)  # set by the worker command
@@ -58,7 +65,7 @@ def _ignores_stop(lease: Lease) -> bool:
 
 
 def _hangs(lease: Lease) -> bool:
-    patience = LATE_ACK_WITHIN if lease.may_ack_late else HANGS_AFTER
+    patience = LATE_ACK_WITHIN if lease.may_be_healthy else HANGS_AFTER
     return lease.given_up is not None and monotonic() - lease.stopped_at > patience
 
 
@@ -109,9 +116,9 @@ class Worker:
         self.failure: BaseException | None = None  # what subscribe raises
         self.in_main_thread = threading.current_thread() is threading.main_thread()
         self.marked_ended_at = -math.inf
-        self.paused = False  # its process is blocked or is being replaced, so it starts no jobs
+        self.paused = False  # its process is being replaced, so it starts no jobs
+        self.topic = topic
         self._transport = transport
-        self._topic = topic
         self._group = group or topic
         self._warned_of_wait = False
         self._concurrency = _count("concurrency", concurrency, 100_000)
@@ -140,13 +147,14 @@ class Worker:
         context = copy_context() if is_async(handler) else Context()
         context.run(current_worker.set, self)
         self._handlers = Handlers(handler, batch_size is not None, decode, middleware, loop, context, ended.put)
+        self._runs_tasks = runs_tasks.get() and loop is not None
         self._observer = observer.get() if loop else None
         if self._observer:
             self._observer.attach(self)
 
     def note_wait(self, topic: str, group: str | None) -> None:
         """Warns once if the queue for whose job a handler waits is the handler's own."""
-        if (topic, group or topic) == (self._topic, self._group) and not self._warned_of_wait:
+        if (topic, group or topic) == (self.topic, self._group) and not self._warned_of_wait:
             self._warned_of_wait = True
             log.warning(
                 "a handler of %s waits for a job of its own queue, which deadlocks once all handlers wait; "
@@ -176,7 +184,7 @@ class Worker:
 
     async def run(self) -> None:
         if self._stop is None and signalled():
-            log.warning("the worker of %s does not start after SIGINT or SIGTERM, unless it has a stop", self._topic)
+            log.warning("the worker of %s does not start after SIGINT or SIGTERM, unless it has a stop", self.topic)
             return
         participants.add(self)
         takes = spawn(self._take_until_stopped())
@@ -186,7 +194,7 @@ class Worker:
             await self._tick_until(self._must_stop, math.inf)
             self._leases.announce_shutdown()
             if not self.failure:
-                log.warning("the worker of %s is shutting down; running jobs: %d", self._topic, len(self._runs))
+                log.warning("the worker of %s is shutting down; running jobs: %d", self.topic, len(self._runs))
             await self._tick_until(lambda: self._all_stopped() or not self._grace, self._grace)
             self._stop_handlers(reason)
             await self._tick_until(lambda: not self._running, STOP_WITHIN)
@@ -217,7 +225,7 @@ class Worker:
     def fail(self, error: BaseException) -> None:
         """It logs the error too, because nobody may await the task of subscribe."""
         if not self.failure:
-            log.error("the worker of %s ends: %s", self._topic, text_of(error))
+            log.error("the worker of %s ends: %s", self.topic, text_of(error))
             self.failure = _with_failing_status(error)
         self.stop()
 
@@ -228,7 +236,7 @@ class Worker:
         if self.paused or len(self._running) < self._concurrency or not self._all_stopped():
             self._useful_at = monotonic()
             return
-        may_succeed = any(lease.may_ack_late for call in self._running for lease in call.leases)
+        may_succeed = any(lease.may_be_healthy for call in self._running for lease in call.leases)
         if monotonic() - self._useful_at > (LATE_ACK_WITHIN if may_succeed else STUCK_AFTER):
             self.fail(FanfoldError("stuck", "all handlers were told to stop, and still run; restart the process"))
 
@@ -251,7 +259,7 @@ class Worker:
                 call.cancel_if_stopped()
                 if monotonic() - call.since > START_WITHIN and call.claim():
                     self._transport.warn_seldom(
-                        f"jobs of {self._topic} were released before they could start; "
+                        f"jobs of {self.topic} were released before they could start; "
                         "check whether an async handler blocks the event loop"
                     )
                     self._give_back(call.leases)
@@ -342,6 +350,8 @@ class Worker:
                 # The job only waits for its earlier attempt, which needs no pause. The report starts its running time.
                 self._leases.report(lease, "started")
                 singles.append([lease])
+            elif lease.taken.get("run_alone") and self._observer:
+                self._hand_over(lease, self._observer)
             elif lease.taken.get("run_alone"):
                 spawn(self._run_marked(lease, Turn(lease.taken["isolation_wait_ms"] / 1000)))
             elif not lease.taken.get("last_attempt"):
@@ -434,12 +444,27 @@ class Worker:
         self._give_back(leases)
         self._freed.set()
 
+    def _hand_over(self, lease: Lease, process: Observer) -> None:
+        def handed_over(sending: asyncio.Future[bool]) -> None:
+            if sending.result():
+                self._leases.held.discard(lease)
+            else:
+                self._give_back([lease])
+
+        log.warning("job %s may have crashed its earlier workers, so it gets a process of its own", lease.name)
+        sending = process.hand_over(self.topic, lease, lambda: self._must_stop() or lease.stop_reason is not None)
+        sending.add_done_callback(handed_over)
+
+    async def adopt(self, taken: Json, keep_results: bool) -> None:
+        """Runs a marked job that another process has taken."""
+        await self._run_marked(self._leases.add(taken, monotonic(), True, keep_results), Turn(math.inf))
+
     async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:
             all_handlers_hang = len(self._running) >= self._concurrency and not self.is_busy()
             return self._must_stop() or lease.stop_reason is not None or all_handlers_hang
 
-        if not turn.is_over():
+        if not turn.is_over() and not self._observer:
             message = "job %s may have crashed its earlier workers, so this process pauses to run it alone"
             log.warning(message, lease.name)
         try:
@@ -490,6 +515,7 @@ class Worker:
             self._observer.before_call(call)
         self._running.add(call)
         for lease in call.leases:
+            lease.begin()
             lease.batched = len(call.leases) > 1
             self._runs.setdefault(lease.name, []).append(lease)
         try:
@@ -499,6 +525,8 @@ class Worker:
             self._ended(call)
 
     def _ended(self, call: Call) -> None:
+        if self._runs_tasks and isinstance(call.fatal, SystemExit) and not signalled():
+            call.fatal = None  # the task has failed like any other, and the other jobs continue
         # A job that itself ends the worker has failed, or it would end one worker after another without a limit.
         causes_shutdown = call.fatal is not None and not self._must_stop()
         if call.fatal:
@@ -521,6 +549,8 @@ class Worker:
             else:
                 self._leases.answer(lease, verdict)
         self._running.discard(call)
+        if self._observer and call.jobs:
+            self._observer.after_call()
         self._freed.set()
         if self._takes.polling:
             asyncio.get_running_loop().call_soon(self._leases.flush)

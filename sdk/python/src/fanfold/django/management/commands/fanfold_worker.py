@@ -1,4 +1,3 @@
-import asyncio
 import sys
 from argparse import ArgumentParser, Namespace
 from functools import partial
@@ -37,9 +36,9 @@ class Command(BaseCommand):
         autodiscover_modules("tasks")  # an import error then ends the command, instead of failing every job
         connections.close_all()  # jobs run in other threads
 
-        def work() -> None:
+        async def work() -> None:
             handlers = {queue: partial(run_job, backend) for queue in queues}
             how: SubscribeOptions = {"concurrency": options.concurrency, "grace": options.grace, "decode": "bytes"}
-            asyncio.run(backend._task_queues.work(handlers, how))
+            await backend._task_queues.work(handlers, how)
 
         sys.exit(run_worker(options, lambda: work))

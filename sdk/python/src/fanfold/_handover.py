@@ -1,0 +1,51 @@
+"""Moves a job that may crash or freeze its process to a process of its own.
+
+The sender gives one end of a socket to the parent, which starts a process with it. The sender keeps extending the
+lease until that process is ready, and writes the job only then. If either side gives up, it closes the socket.
+"""
+
+import asyncio
+import json
+import socket
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+from ._background import spawn, until
+from ._leases import Lease
+from ._worker import Worker
+
+SUBSCRIBES_WITHIN = 60.0  # a new version of the application may no longer have the job's queue
+
+
+async def send_job(
+    parent: socket.socket, report: bytes, topic: str, lease: Lease, cancelled: Callable[[], bool]
+) -> bool:
+    """Returns whether another process has the job now. A descriptor can only travel with data, which is `report`."""
+    with suppress(OSError):
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            ours.sendall(f"{topic}\n".encode())
+            ours.setblocking(False)
+            socket.send_fds(parent, [report], [theirs.fileno()])
+            theirs.close()
+            loop = asyncio.get_running_loop()
+            ready = spawn(loop.sock_recv(ours, 1))
+            await until(lambda: ready.done() or cancelled())
+            ready.cancel()
+            await asyncio.wait([ready])
+            if not ready.cancelled() and ready.result() and not cancelled():
+                await loop.sock_sendall(ours, json.dumps([lease.taken, lease.result is not None]).encode())
+                return True
+    return False
+
+
+async def receive_job(sender: socket.socket, workers: list[Worker]) -> None:
+    """Returns when the job's handler has ended or hangs."""
+    sender.set_inheritable(False)
+    reader, writer = await asyncio.open_connection(sock=sender)
+    with closing(writer), suppress(OSError, json.JSONDecodeError):  # the sender has given up, or has died
+        topic = (await reader.readline()).decode().strip()
+        await until(lambda: any(worker.topic == topic for worker in workers), SUBSCRIBES_WITHIN)
+        for worker in [worker for worker in workers if worker.topic == topic]:
+            writer.write(b"!")
+            await worker.adopt(*json.loads(await reader.read()))

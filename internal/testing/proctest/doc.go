@@ -19,6 +19,7 @@
 // connection. Close waits for all of them.
 //
 // A [Network] puts processes into network namespaces, and loses the packets between them. It needs root.
+// On Linux, its Relay adds delay and random loss. That owns a goroutine for each host and for each pair of hosts.
 //
 // [ReleaseBinary] builds the program of an earlier release from the history of git.
 package proctest

@@ -12,7 +12,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -71,31 +70,35 @@ func (o Options) forStream(topic string) (Options, error) {
 type laneHandler func(ctx context.Context, batch []*Message)
 
 func (c *Client) subscribeInOrder(ctx context.Context, topic string, o *Options, handler laneHandler) error {
-	if err := c.prepareGroup(ctx, topic, o); err != nil {
+	start, err := c.prepareGroup(ctx, topic, o)
+	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
 	for {
-		if err := c.readInOrder(ctx, topic, handler, o); !errors.Is(err, errMadeAgain) {
+		if err := c.readInOrder(ctx, topic, handler, o, start); !errors.Is(err, errMadeAgain) {
 			return err
 		}
+		start = nil
 	}
 }
 
 // errMadeAgain ends a reader whose topic was deleted and made again: franz-go does not follow.
 var errMadeAgain = errors.New("the topic was recreated")
 
-func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHandler, o *Options) (err error) {
+func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHandler, o *Options, start map[int32]int64) (err error) {
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	running, stopHandlers := handlerContext(reading)
 	defer stopHandlers()
-	r := &reader{client: c, handler: handler, o: o, running: running, stop: stop, slots: make(chan struct{}, o.Concurrency)}
+	r := &reader{client: c, handler: handler, o: o, start: start, running: running, stop: stop, slots: make(chan struct{}, o.Concurrency)}
 	r.mu.lanes = map[int32]*lane{}
 	r.mu.next = map[int32]int64{}
+	r.mu.Lock() // the client may call assigned at once
 	r.kafka, err = c.connect(r.kafkaOptions(topic)...)
+	r.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
@@ -134,10 +137,11 @@ func (r *reader) kafkaOptions(topic string) []kgo.Opt {
 		kgo.KeepControlRecords(), // so that the group commits past the last transaction marker, and has no lag
 		kgo.MetadataMaxAge(lookEvery),
 		kgo.RetryBackoffFn(toCoordinator.Pause),
-		kgo.OnOffsetsFetched(r.assigned),
+		kgo.AdjustFetchOffsetsFn(r.assigned),
 		kgo.OnPartitionsRevoked(r.revoked),
 		kgo.OnPartitionsLost(r.lost),
 		kgo.WithHooks(&r.client.dials),
+		kgo.ProducerBatchMaxBytes(maxLetterBytes), // only the dead-letter topic's own limit should apply
 	}
 	if !r.o.ReadUncommitted {
 		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -155,6 +159,8 @@ type reader struct {
 	kafka   *kgo.Client
 	handler laneHandler
 	o       *Options
+	start   map[int32]int64       // where partitions without a committed offset begin; if missing, at the oldest message
+	letters sync.Mutex            // held while a dead letter is written, so that an error is about that record
 	running context.Context       // of the handlers
 	stop    context.CancelFunc    // ends the subscription
 	failure atomic.Pointer[error] // why a lane has ended the subscription
@@ -213,7 +219,8 @@ func (r *reader) read(ctx context.Context) error {
 			if k := (*kerr.Error)(nil); errors.As(e.Err, &k) && !k.Retriable && !r.client.rotation.awaits(e.Err) {
 				r.kafka.AllowRebalance()
 				if k == kerr.InconsistentGroupProtocol {
-					return fmt.Errorf("read as consumer group %s: a queue or another kind of group has that name; choose another with Options.Group: %w", r.o.Group, e.Err)
+					return fmt.Errorf("read as consumer group %s: its members use assignors that this client lacks (match them with kgo.Balancers in Config.Options), "+
+						"or a queue or another kind of group has that name (choose another with Options.Group): %w", r.o.Group, e.Err)
 				}
 				return fmt.Errorf("read as consumer group %s: %w", r.o.Group, withRight(e.Err, "read", e.Topic, r.o.Group))
 			}
@@ -299,31 +306,3 @@ func (r *reader) end(numbers []int32) {
 		r.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
 	}
 }
-
-// assigned remembers the offsets that the group has committed for this member's new partitions.
-func (r *reader) assigned(_ context.Context, _ *kgo.Client, resp *kmsg.OffsetFetchResponse) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			r.mu.next[p.Partition] = p.Offset
-		}
-	}
-	return nil
-}
-
-// warnOfRemoved logs the offsets that retention has removed before a fetch reached them. franz-go resumes at the start
-// of the log without returning an error.
-func (r *reader) warnOfRemoved(topic string, p *kgo.FetchPartition) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	next, known := r.mu.next[p.Partition]
-	r.mu.next[p.Partition] = p.Records[len(p.Records)-1].Offset + 1
-	// Compaction and aborted transactions leave gaps too, but not below the start of the log.
-	removed := min(p.LogStartOffset, p.Records[0].Offset) - next
-	if known && next >= 0 && removed > 0 {
-		r.client.log.Warn(removedUnread, "topic", topic, "group", r.o.Group, "partition", p.Partition, "offset", next, "count", removed)
-	}
-}
-
-const removedUnread = "messages were deleted before they were read; raise the topic's retention, or read faster"

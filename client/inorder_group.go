@@ -4,42 +4,45 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/fanfold/fanfold/internal/formats/queuewire"
-	"github.com/fanfold/fanfold/internal/wait"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// prepareGroup does what the options ask for before a member joins its consumer group.
-func (c *Client) prepareGroup(ctx context.Context, topic string, o *Options) error {
+// prepareGroup does what the options ask for before a member joins its consumer group. It returns the start of the
+// topic's partitions if the member has to commit that itself.
+func (c *Client) prepareGroup(ctx context.Context, topic string, o *Options) (start map[int32]int64, err error) {
 	if o.Start == StartNow || !o.StartAt.IsZero() {
-		if err := c.retry(ctx, topic, o.Group, func(ctx context.Context) error { return c.commitStart(ctx, topic, o) }); err != nil {
+		err := c.retry(ctx, topic, o.Group, func(ctx context.Context) (err error) {
+			start, err = c.commitStart(ctx, topic, o)
 			return err
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
 	if o.DeadLetterTopic == "" {
-		return nil
+		return start, nil
 	}
-	err := c.retry(ctx, o.DeadLetterTopic, "", func(ctx context.Context) error { return c.makeTopic(ctx, o.DeadLetterTopic, &TopicOptions{}) })
+	err = c.retry(ctx, o.DeadLetterTopic, "", func(ctx context.Context) error { return c.makeTopic(ctx, o.DeadLetterTopic, &TopicOptions{}) })
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		err = fmt.Errorf("the topic must exist, and %w", withRight(err, "write", o.DeadLetterTopic, ""))
+	}
 	if err != nil {
-		return fmt.Errorf("Options.DeadLetterTopic: %w", err)
+		return nil, fmt.Errorf("Options.DeadLetterTopic: %w", err)
 	}
-	return nil
+	return start, nil
 }
 
 // commitStart commits the start of a new group for all partitions. A client's reset policy would not do: it applies
-// again at each restart until a partition's first commit, and would skip what was published in between.
-func (c *Client) commitStart(ctx context.Context, topic string, o *Options) error {
+// again at each restart until a partition's first commit, and would skip what was published in between. Only members
+// can commit in a group that has some, so it then returns the start instead.
+func (c *Client) commitStart(ctx context.Context, topic string, o *Options) (uncommitted map[int32]int64, err error) {
 	committed, err := c.committedOffsets(ctx, topic, o.Group)
 	if err != nil || len(committed) > 0 {
-		return err
+		return nil, err
 	}
 	list := kadm.NewClient(c.producer).ListCommittedOffsets
 	if !o.StartAt.IsZero() {
@@ -47,80 +50,106 @@ func (c *Client) commitStart(ctx context.Context, topic string, o *Options) erro
 	}
 	start, err := listOffsets(ctx, topic, list)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	c.log.Info("the group is new or its offsets have expired, so it skips the messages before Options.Start or StartAt", "topic", topic, "group", o.Group)
 	var offsets kadm.Offsets
 	for partition, offset := range start {
 		offsets.AddOffset(topic, partition, offset, -1)
 	}
 	err = kadm.NewClient(c.producer).CommitAllOffsets(ctx, o.Group, offsets)
-	if !droppedFromGroup(err) {
-		return err
+	if droppedFromGroup(err) {
+		return start, nil
 	}
-	// The group has members. Usually another instance of this program was faster, and has committed the start.
-	committed, err = c.committedOffsets(ctx, topic, o.Group)
-	if err == nil && len(committed) == 0 {
-		c.log.Warn("the group already has members, so it starts at the oldest message instead of at Options.Start or StartAt", "topic", topic, "group", o.Group)
-	}
-	return err
+	return nil, err
 }
 
-// deadLetter copies a rejected record to the dead-letter topic. It returns false if the copy may not be stored, so
-// that the record's offset must not be committed.
-func (l *lane) deadLetter(in *incoming, r *kgo.Record, reason string) bool {
-	topic := l.reader.o.DeadLetterTopic
-	if topic == "" {
-		return true
-	}
-	// A shutdown or a rebalance waits for the copy, but not for a whole outage.
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	defer context.AfterFunc(l.ctx, func() { time.AfterFunc(closeWithin, cancel) })()
+// atOldest is the offset that stands for the start of a log.
+const atOldest = -2
 
-	origin := l.originHeaders(r, in.attempt(), reason)
-	own := slices.DeleteFunc(slices.Clone(r.Headers), func(h Header) bool { return h.Key == "" || strings.HasPrefix(h.Key, queuewire.DeadPrefix) })
-	letter := Message{Topic: topic, Key: r.Key, Value: r.Value, Headers: own, in: &incoming{source: l}}
-	letter.Headers = append(letter.Headers, origin...)
-	for try := 0; ; try++ {
-		err := l.owner().Publish(ctx, letter)
-		switch {
-		case err == nil:
-			return true
-		case errors.Is(err, kerr.MessageTooLarge) && letter.Header(queuewire.DeadNoCopy) == "":
-			// One large record must not stop its partition. The headers still say where to find it.
-			l.owner().log.Warn("a rejected message is too large to copy, so its dead letter only refers to it", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset)
-			letter = Message{Topic: topic, Headers: origin}
-			letter.SetHeader(queuewire.DeadNoCopy, "the record is too large for the dead-letter topic")
-		case ctx.Err() != nil:
-			return false
-		case passes(err):
-			l.owner().log.Warn("a dead letter cannot be written yet; its partition waits", "topic", r.Topic, "partition", r.Partition, "cause", err)
-			if !wait.For(l.ctx, retries.Pause(try)) {
-				return false
+// assigned gets the offsets at which this member's new partitions begin. If a partition has no committed offset, or
+// retention has passed it, the member commits where it really begins. Otherwise the brokers would not know the lag of
+// a member that is stuck at its first message.
+func (r *reader) assigned(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	for topic, partitions := range offsets {
+		// An outage of one partition must not hold up the others, so those without a response are left as they are.
+		listing, cancel := context.WithTimeout(ctx, closeWithin)
+		oldest, _ := kadm.NewClient(r.client.producer).ListStartOffsets(listing, topic)
+		cancel()
+		begins := map[int32]int64{}
+		r.mu.Lock()
+		for number, offset := range partitions {
+			next := offset.EpochOffset().Offset
+			logStart, listed := oldest.Lookup(topic, number)
+			listed = listed && logStart.Err == nil
+			switch at, chosen := r.start[number]; {
+			case next == atOldest && chosen:
+				next = at
+				begins[number] = at
+				partitions[number] = kgo.NewOffset().At(at)
+			case next == atOldest && listed:
+				next = logStart.Offset
+				begins[number] = next
+			case next >= 0 && listed && next < logStart.Offset: // the fetch is left as it is, so that the broker notices too
+				r.client.log.Warn(removedUnread, "topic", topic, "group", r.o.Group, "partition", number, "offset", next, "count", logStart.Offset-next)
+				next = logStart.Offset
+				begins[number] = next
 			}
-		default:
-			err = fmt.Errorf("write the dead letter for offset %d of partition %d of %s: %w", r.Offset, r.Partition, r.Topic, err)
-			l.reader.failure.CompareAndSwap(nil, &err)
-			l.reader.stop()
-			return false
+			r.mu.next[number] = next
+		}
+		r.mu.Unlock()
+		if err := r.commitAsMember(ctx, topic, begins); err != nil && ctx.Err() == nil {
+			r.client.log.Warn("the start of new partitions was not committed, so their lag is not known yet", "topic", topic, "group", r.o.Group, "cause", err)
 		}
 	}
+	return offsets, nil
 }
 
-// maxReasonBytes bounds the reason in a dead letter, so that the headers alone always fit.
-const maxReasonBytes = 1000
+// commitAsMember sends its own request, because franz-go commits only in partitions that it has begun to read.
+func (r *reader) commitAsMember(ctx context.Context, topic string, offsets map[int32]int64) error {
+	if len(offsets) == 0 {
+		return nil
+	}
+	t, err := describeTopic(ctx, r.kafka, topic)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = r.o.Group
+	req.MemberID, req.Generation = r.kafka.GroupMetadata()
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, TopicID: t.TopicID}}
+	for number, offset := range offsets {
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
+		p.Partition = number
+		p.Offset = offset
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
+	}
+	resp, err := req.RequestWith(ctx, r.kafka)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
 
-// originHeaders returns the headers that a queue's dead letters have too.
-func (l *lane) originHeaders(r *kgo.Record, attempts int, reason string) []Header {
-	reason = strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], "")
-	return []Header{
-		{Key: queuewire.DeadTopic, Value: []byte(r.Topic)},
-		{Key: queuewire.DeadPartition, Value: strconv.AppendInt(nil, int64(r.Partition), 10)},
-		{Key: queuewire.DeadOffset, Value: strconv.AppendInt(nil, r.Offset, 10)},
-		{Key: queuewire.DeadGroup, Value: []byte(l.group())},
-		{Key: queuewire.DeadDeliveries, Value: strconv.AppendInt(nil, int64(attempts), 10)},
-		{Key: queuewire.DeadMessage, Value: []byte(reason)},
-		{Key: queuewire.DeadTopicID, Value: []byte(queuewire.TopicIDText(l.idOfTopic))},
-		{Key: queuewire.DeadTimestamp, Value: strconv.AppendInt(nil, r.Timestamp.UnixMilli(), 10)},
+// warnOfRemoved logs the offsets that retention has removed before a fetch reached them. franz-go resumes at the start
+// of the log without returning an error.
+func (r *reader) warnOfRemoved(topic string, p *kgo.FetchPartition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next, known := r.mu.next[p.Partition]
+	r.mu.next[p.Partition] = p.Records[len(p.Records)-1].Offset + 1
+	// Compaction and aborted transactions leave gaps too, but not below the start of the log.
+	removed := min(p.LogStartOffset, p.Records[0].Offset) - next
+	if known && next >= 0 && removed > 0 {
+		r.client.log.Warn(removedUnread, "topic", topic, "group", r.o.Group, "partition", p.Partition, "offset", next, "count", removed)
 	}
 }
+
+const removedUnread = "messages were deleted before they were read; raise the topic's retention, or read faster"

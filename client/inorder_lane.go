@@ -27,6 +27,7 @@ type lane struct {
 	mu struct {
 		sync.Mutex
 		records []*kgo.Record
+		bytes   int // of the records
 		paused  bool
 	}
 }
@@ -34,6 +35,16 @@ type lane struct {
 // mostWaiting is how many messages wait for a lane before its partition is read no further, unless a batch
 // may have more.
 const mostWaiting = 1000
+
+// mostWaitingBytes is the same limit for large messages. A batch that reaches it counts as full.
+const mostWaitingBytes = 8 << 20
+
+func bytesOf(records []*kgo.Record) (bytes int) {
+	for _, r := range records {
+		bytes += len(r.Key) + len(r.Value)
+	}
+	return bytes
+}
 
 // capacity returns how many records may wait. At least a full batch fits into half of that, where fetching resumes.
 func (l *lane) capacity() int { return max(mostWaiting, 2*l.reader.o.BatchSize) }
@@ -43,7 +54,8 @@ func (l *lane) put(records []*kgo.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.records = append(l.mu.records, records...)
-	if !l.mu.paused && len(l.mu.records) > l.capacity() {
+	l.mu.bytes += bytesOf(records)
+	if !l.mu.paused && (len(l.mu.records) > l.capacity() || l.mu.bytes > mostWaitingBytes) {
 		l.mu.paused = true
 		l.reader.kafka.PauseFetchPartitions(map[string][]int32{l.topic: {l.number}})
 	}
@@ -53,17 +65,18 @@ func (l *lane) put(records []*kgo.Record) {
 	}
 }
 
-// take returns the next batch. If fewer than least records are waiting, it returns nil.
+// take returns the next batch. If fewer than least records are waiting and more can come, it returns nil.
 func (l *lane) take(least int) []*kgo.Record {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.mu.records) < least {
+	if len(l.mu.records) < least && !l.mu.paused {
 		return nil
 	}
 	n := min(len(l.mu.records), l.reader.o.BatchSize)
 	records := l.mu.records[:n:n]
 	l.mu.records = l.mu.records[n:]
-	if l.mu.paused && len(l.mu.records) <= l.capacity()/2 {
+	l.mu.bytes -= bytesOf(records)
+	if l.mu.paused && len(l.mu.records) <= l.capacity()/2 && l.mu.bytes <= mostWaitingBytes/2 {
 		l.mu.paused = false
 		l.reader.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
 	}

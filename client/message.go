@@ -47,7 +47,8 @@ type Message struct {
 	// and delivered messages only have that.
 	TTL time.Duration
 	// EventTime is the timestamp to store the message with. Zero means the time of publishing. Retention counts from
-	// the timestamp, so a message with an old EventTime may be deleted soon. Delivered messages have it in Time instead.
+	// the timestamp, so a message with an old EventTime may be deleted soon. It can be at most an hour in the future.
+	// Delivered messages have it in Time instead.
 	EventTime time.Time
 
 	// Partition, Offset and Time say where a delivered message is stored, and its timestamp. Publishing ignores them.

@@ -142,6 +142,10 @@ func (c *Client) send(ctx context.Context, producer *kgo.Client, m *Message, to 
 	return nil
 }
 
+// maxEventTimeAhead is the default of message.timestamp.after.max.ms. A broker would refuse all messages in the batch
+// of one that exceeds it.
+const maxEventTimeAhead = time.Hour
+
 // check refuses a message that no broker would take as it is meant.
 func (m *Message) check() error {
 	if m.Topic == "" {
@@ -157,6 +161,8 @@ func (m *Message) check() error {
 	case m.EventTime.IsZero():
 	case m.EventTime.UnixMilli() < 0:
 		return fmt.Errorf("publish to %s: the EventTime %v is before 1970", m.Topic, m.EventTime)
+	case time.Until(m.EventTime) > maxEventTimeAhead:
+		return fmt.Errorf("publish to %s: the EventTime %v is more than an hour in the future", m.Topic, m.EventTime)
 	case m.Delay > 0 || m.TTL > 0:
 		return fmt.Errorf("publish to %s: EventTime cannot be combined with Delay or TTL, because those would count from it", m.Topic)
 	}

@@ -17,9 +17,10 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// Read returns the stored messages of a topic, without a consumer group. It reads one partition after another, each
-// from its first message at or after from, and stops before its first message at or after until. Zero times mean the
-// oldest message, and the end that the topic has when the loop starts. Aborted transactions are left out.
+// Read returns the stored messages of a topic whose timestamps are at or after from and before until, without a
+// consumer group. Zero times set no limit. It reads one partition after another, up to the end that the topic has when
+// the loop starts, because a late message can have an early timestamp. Aborted transactions are left out. An open
+// transaction ends its partition early, which Read logs.
 //
 // Read retries during an outage, until ctx ends. An error is the last value of the sequence.
 func (c *Client) Read(ctx context.Context, topic string, from, until time.Time) iter.Seq2[*Message, error] {
@@ -39,14 +40,17 @@ func (c *Client) read(ctx context.Context, topic string, from, until time.Time, 
 		return err
 	}
 	for _, r := range ranges {
+		if r.end < r.highWatermark {
+			c.log.Warn("the last messages of a partition are left out, because a transaction is open", "topic", topic, "partition", r.partition, "offset", r.end)
+		}
 		// This lane never runs. It gives the messages a source that ignores acknowledgements.
 		source := &lane{reader: &reader{client: c, o: &Options{}}, idOfTopic: r.topicID}
 		for record, err := range r.records(ctx, readFetchBytes) {
 			if err != nil {
 				return err
 			}
-			if !until.IsZero() && record.Timestamp.UnixMilli() >= until.UnixMilli() {
-				break
+			if at := record.Timestamp.UnixMilli(); at < from.UnixMilli() || !until.IsZero() && at >= until.UnixMilli() {
+				continue
 			}
 			if !yield(new(delivered(record, &incoming{source: source, at: record.Offset, tries: 1}))) {
 				return nil
@@ -93,18 +97,33 @@ func (c *Client) lag(ctx context.Context, topic, group string) (lag Lag, err err
 	}
 	for _, r := range ranges {
 		r.next = max(r.next, committed[r.partition])
-		for first, err := range r.records(ctx, lagFetchBytes) {
-			if err != nil {
-				return lag, err
-			}
-			lag.Messages += r.end - first.Offset
-			if lag.Oldest.IsZero() || first.Timestamp.Before(lag.Oldest) {
-				lag.Oldest = first.Timestamp
-			}
-			break
+		first, err := r.first(ctx)
+		if first == nil && err == nil { // the group may be waiting for an open transaction
+			r.next = max(r.end, committed[r.partition])
+			r.end = r.highWatermark
+			r.uncommitted = true
+			first, err = r.first(ctx)
+		}
+		if err != nil {
+			return lag, err
+		}
+		if first == nil {
+			continue
+		}
+		lag.Messages += r.highWatermark - first.Offset
+		if lag.Oldest.IsZero() || first.Timestamp.Before(lag.Oldest) {
+			lag.Oldest = first.Timestamp
 		}
 	}
 	return lag, nil
+}
+
+// first returns the first record of the range, or nil.
+func (r *logRange) first(ctx context.Context) (*kgo.Record, error) {
+	for record, err := range r.records(ctx, lagFetchBytes) {
+		return record, err
+	}
+	return nil, nil
 }
 
 // The sizes of fetches. A broker returns at least one batch, however large that is.
@@ -121,6 +140,9 @@ type logRange struct {
 	topicID   [16]byte
 	partition int32
 	next, end int64
+
+	highWatermark int64 // it is above end while a transaction is open
+	uncommitted   bool  // the range includes the records of open and aborted transactions
 }
 
 // listRanges returns a range for each partition, from a time to the last stable offset.
@@ -134,12 +156,19 @@ func (c *Client) listRanges(ctx context.Context, topic string, from time.Time) (
 		if err != nil {
 			return err
 		}
+		// The watermarks come first, so that a message which is published in between is not taken for an open transaction.
+		watermarks, err := listOffsets(ctx, topic, kadm.NewClient(c.producer).ListEndOffsets)
+		if err != nil {
+			return err
+		}
 		ends, err := listOffsets(ctx, topic, kadm.NewClient(c.producer).ListCommittedOffsets)
 		if err != nil {
 			return err
 		}
 		for _, p := range slices.Sorted(maps.Keys(starts)) {
-			ranges = append(ranges, &logRange{client: c, topic: topic, topicID: t.TopicID, partition: p, next: starts[p], end: ends[p]})
+			ranges = append(ranges, &logRange{
+				client: c, topic: topic, topicID: t.TopicID, partition: p, next: starts[p], end: ends[p], highWatermark: max(watermarks[p], ends[p]),
+			})
 		}
 		return nil
 	})
@@ -207,7 +236,9 @@ func (r *logRange) request(maxBytes int32) *kmsg.FetchRequest {
 	partition.PartitionMaxBytes = maxBytes
 	req := kmsg.NewPtrFetchRequest()
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: r.topic, TopicID: r.topicID, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
-	req.IsolationLevel = 1 // read_committed
+	if !r.uncommitted {
+		req.IsolationLevel = 1 // read_committed
+	}
 	req.MinBytes = 1
 	req.MaxWaitMillis = 500
 	return req

@@ -4,6 +4,7 @@ package client_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -269,5 +270,145 @@ func TestCreateTopic(t *testing.T) {
 	err := c.Subscribe(t.Context(), "events", (&seenValues{}).handler, client.Options{DeadLetterTopic: "dead"})
 	if err == nil || !strings.Contains(err.Error(), "are for SubscribeInOrder") {
 		t.Errorf("a queue with a stream's option: %v", err)
+	}
+}
+
+// Otherwise the brokers do not know the lag, and cannot report that the group is stuck.
+func TestStreamCommitsItsStartBeforeTheFirstMessage(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	must(t, c.CreateTopic(t.Context(), "events", client.TopicOptions{Partitions: 2}))
+	publish(t, c, "events", "a")
+	fails := func(context.Context, *client.Message) error { return errors.New("the database is down") }
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", fails, client.Options{Group: "g"})
+	})
+	eventually(t, "both partitions have an offset", func() bool {
+		offsets, err := kadm.NewClient(c.Kafka()).FetchOffsets(t.Context(), "g")
+		return err == nil && len(offsets["events"]) == 2 && offsets["events"][0].At+offsets["events"][1].At == 0
+	})
+}
+
+func TestStartNowInAGroupWithMembers(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	publish(t, c, "others", "a")
+	publish(t, c, "events", "old")
+	options := client.Options{Group: "g", Start: client.StartNow}
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "others", (&seenValues{}).handler, client.Options{Group: "g"})
+	})
+	b.AwaitCaughtUp("others", "g")
+	catchUp(t, b, c, options).want(t, "")
+	publish(t, c, "events", "between")
+	catchUp(t, b, c, options).want(t, "between")
+}
+
+func TestStreamWarnsOnceIfAllUnreadMessagesAreDeleted(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c, log := loggingClient(t, []string{b.Addr()})
+	defer c.Close()
+	publish(t, c, "events", "a")
+	catchUp(t, b, c, client.Options{Group: "slow"})
+	publish(t, c, "events", "b", "c")
+	admin := kadm.NewClient(c.Kafka())
+	var end kadm.Offsets
+	end.AddOffset("events", 0, 3, -1)
+	_, err := admin.DeleteRecords(t.Context(), end)
+	must(t, err)
+	stop := work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", (&seenValues{}).handler, client.Options{Group: "slow"})
+	})
+	eventually(t, "the group is at the start of the log", func() bool {
+		offsets, err := admin.FetchOffsets(t.Context(), "slow")
+		return err == nil && offsets["events"][0].At == 3
+	})
+	stop()
+	publish(t, c, "events", "d")
+	catchUp(t, b, c, client.Options{Group: "slow"}).want(t, "d")
+	if log.count("deleted before they were read") != 1 || log.count("offset=1 count=2") != 1 {
+		t.Errorf("the log has:\n%s", &log.text)
+	}
+}
+
+func TestReadFindsLateEvents(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	now := time.Now()
+	minute := func(n int) time.Time { return now.Add(time.Duration(n) * time.Minute) }
+	for _, n := range []int{-50, -10, -45, -300} {
+		must(t, c.Publish(t.Context(), client.Message{Topic: "events", Value: fmt.Append(nil, n), EventTime: minute(n)}))
+	}
+	if got := valuesOf(readAll(t, c, "events", minute(-60), minute(-30))); got != "-50 -45" {
+		t.Errorf("the range has %q", got)
+	}
+	if err := c.Publish(t.Context(), client.Message{Topic: "events", EventTime: minute(61)}); err == nil || !strings.Contains(err.Error(), "future") {
+		t.Errorf("an event of the future: %v", err)
+	}
+}
+
+func TestLagIncludesAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	publish(t, c, "events", "a")
+	catchUp(t, b, c, client.Options{Group: "g"})
+	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.TransactionalID("shop"), kgo.DefaultProduceTopic("events"))
+	must(t, err)
+	defer producer.Close()
+	must(t, producer.BeginTransaction())
+	must(t, producer.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
+	publish(t, c, "events", "behind")
+	if lag, err := c.Lag(t.Context(), "events", "g"); err != nil || lag.Messages != 2 || lag.Oldest.IsZero() {
+		t.Errorf("the lag is %+v, %v", lag, err)
+	}
+}
+
+// Each of these records fits into the dead-letter topic, but two together do not.
+func TestDeadLettersOfSeveralPartitionsAreWhole(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	must(t, c.CreateTopic(t.Context(), "events", client.TopicOptions{Partitions: 8}))
+	must(t, c.CreateTopic(t.Context(), "dead", client.TopicOptions{Configs: map[string]string{"max.message.bytes": "60000"}}))
+	const count, size = 24, 40_000
+	for i := range count {
+		value := make([]byte, size)
+		_, _ = rand.Read(value) // it never fails
+		must(t, c.Publish(t.Context(), client.Message{Topic: "events", Key: fmt.Append(nil, i), Value: value}))
+	}
+	rejects := func(context.Context, *client.Message) error { return client.Reject(errors.New("no")) }
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", rejects, client.Options{Group: "g", Concurrency: 8, DeadLetterTopic: "dead"})
+	})
+	b.AwaitCaughtUp("events", "g")
+	dead := readAll(t, c, "dead", time.Time{}, time.Time{})
+	if whole := slices.DeleteFunc(dead, func(m *client.Message) bool { return len(m.Value) != size }); len(whole) != count {
+		t.Errorf("%d of %d dead letters are whole", len(whole), count)
+	}
+}
+
+func TestBatchOfLargeMessagesIsLimitedByBytes(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	const count = 60
+	for range count {
+		value := make([]byte, 500_000)
+		_, _ = rand.Read(value) // it never fails
+		must(t, c.Publish(t.Context(), client.Message{Topic: "events", Value: value}))
+	}
+	sizes := make(chan int, count)
+	handler := func(_ context.Context, batch []*client.Message) client.Failed {
+		sizes <- len(batch)
+		return nil
+	}
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeBatchInOrder(ctx, "events", handler, client.Options{Group: "g", BatchSize: count, BatchWait: time.Hour})
+	})
+	if first := <-sizes; first >= count {
+		t.Errorf("the first batch has all %d messages", first)
 	}
 }

@@ -31,6 +31,20 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: []}
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 60m, exp_samples: []}
 
+  - name: one group keeps up with old events, and another is stuck
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_consumergroup_lag_seconds{job="fanfold", instance="a", consumergroup="g", topic="t", partition="0"}', values: "7200x60"}
+      - {series: 'kafka_consumergroup_current_offset{job="fanfold", instance="a", consumergroup="g", topic="t", partition="0"}', values: "0+60x60"}
+      - {series: 'kafka_consumergroup_lag{job="fanfold", instance="a", consumergroup="g", topic="t", partition="0"}', values: "3x60"}
+      - {series: 'fanfold_consumergroup_lag_seconds{job="fanfold", instance="a", consumergroup="h", topic="t", partition="0"}', values: "7200x60"}
+      - {series: 'kafka_consumergroup_current_offset{job="fanfold", instance="a", consumergroup="h", topic="t", partition="0"}', values: "5x60"}
+      - {series: 'kafka_consumergroup_lag{job="fanfold", instance="a", consumergroup="h", topic="t", partition="0"}', values: "3x60"}
+    promql_expr_test:
+      - expr: 'count by (consumergroup) (ALERTS{alertstate="firing", alertname="FanfoldGroupBehind"})'
+        eval_time: 30m
+        exp_samples: [{labels: '{consumergroup="h"}', value: 1}]
+
   - name: the store fails, for a moment and for long
     interval: 1m
     input_series:

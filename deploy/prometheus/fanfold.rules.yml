@@ -163,9 +163,17 @@ groups:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its open file limit"
           description: "Raise its limit (LimitNOFILE, ulimit -n): new connections are refused soon."
 
-      # Change the limit to what readers of yours may take.
+      # Change the limit to what readers of yours may take. The age comes from the records' timestamps, which may be
+      # those of old events. So the alert is off while the group has read all that its partitions had 15 minutes ago.
       - alert: FanfoldGroupBehind
-        expr: max by (job, namespace, consumergroup, topic) (fanfold_consumergroup_lag_seconds{job="fanfold"}) > 900
+        expr: |
+          max by (job, namespace, consumergroup, topic) (
+            max by (job, namespace, consumergroup, topic, partition) (fanfold_consumergroup_lag_seconds{job="fanfold"}) > 900
+            unless max by (job, namespace, consumergroup, topic, partition) (kafka_consumergroup_current_offset{job="fanfold"})
+              >= max by (job, namespace, consumergroup, topic, partition) (
+                kafka_consumergroup_current_offset{job="fanfold"} offset 15m + kafka_consumergroup_lag{job="fanfold"} offset 15m
+              )
+          )
         for: 10m
         labels: {severity: ticket}
         annotations:

@@ -118,8 +118,10 @@ type Sample struct {
 	// Partitions is how many partitions a consumer group reads. Each is read by one consumer
 	// at a time. 0 means that the group is a share group, which has no such limit.
 	Partitions int
-	Behind     int   // partitions in which the group has a lasting lag
-	Standing   int64 // the part of Ready that is in stalled partitions
+	Behind     int // partitions in which the group has a lasting lag
+	// Uncommitted is in how many partitions the group has no committed offset, so that its lag is not known.
+	Uncommitted int
+	Standing    int64 // the part of Ready that is in stalled partitions
 
 	Limits Limits
 	Paused bool

@@ -106,6 +106,8 @@ type place struct {
 // progress holds a partition's offsets at the last reading.
 type progress struct {
 	end, committed int64
+	at             time.Time // of the reading
+	arrivedAfter   time.Time // the unread records are known to have arrived after this time; zero: it is not known
 	behind         bool      // the committed offset was below the end offset of the previous reading
 	moved          time.Time // when the committed offset last changed, or the group was not behind
 }
@@ -141,9 +143,9 @@ func (m *Meter) Read(r *Reading) Sample {
 		return s
 	}
 	s.Partitions = len(r.Partitions)
-	if w.behind == 1 && w.moved == 0 && s.Done > 0 {
-		// The only partition that is behind has not moved, while the others keep up. More consumers would not help it,
-		// and its consumer says nothing about the speed of the others.
+	if w.moved == 0 && s.Done > 0 {
+		// No partition that is behind has moved, while the others keep up. More consumers would not help them,
+		// and their consumers say nothing about the speed of the others.
 		w.behind = 0
 		w.blocked += w.lag
 	}
@@ -177,7 +179,7 @@ type walk struct {
 }
 
 func (w *walk) partition(p *PartitionReading, last *progress) *progress {
-	next := &progress{end: p.End, committed: p.Committed, moved: w.now}
+	next := &progress{end: p.End, committed: p.Committed, at: w.now, moved: w.now}
 	if last == nil {
 		last = next
 	}
@@ -188,11 +190,17 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 		w.sample.Came += max(0, next.end-last.end)
 	}
 	if p.Committed < 0 || p.Lag < 0 {
+		w.sample.Uncommitted++
 		return next
 	}
 	w.sample.Ready += p.Lag
+	next.arrivedAfter = last.arrivedAfter
+	if last != next && last.end >= 0 && p.Committed >= last.end {
+		next.arrivedAfter = last.at
+	}
 	if p.Lag > 0 && !p.Oldest.IsZero() {
-		w.sample.Oldest = max(w.sample.Oldest, w.now.Sub(p.Oldest))
+		// A timestamp may be the time of an event, long before its record arrived.
+		w.sample.Oldest = max(w.sample.Oldest, min(w.now.Sub(p.Oldest), w.now.Sub(next.arrivedAfter)))
 	}
 	done := int64(0)
 	if last.committed >= 0 {

@@ -157,3 +157,19 @@ func TestReplacedRecordsAreNoArrivals(t *testing.T) {
 		t.Errorf("%d records have arrived, want 3", s.Came)
 	}
 }
+
+func TestOldEventsAreNoOldBacklog(t *testing.T) {
+	var m Meter
+	at := epoch
+	read := func(committed, end int64) Sample {
+		at = at.Add(10 * time.Second)
+		p := PartitionReading{Topic: "t", End: end, Committed: committed, Lag: end - committed, Oldest: at.Add(-2 * time.Hour)}
+		return m.Read(&Reading{At: at, Consumers: 1, Partitions: []PartitionReading{p}})
+	}
+	read(7, 10)
+	for i, want := range []time.Duration{10 * time.Second, 20 * time.Second, 30 * time.Second} { // it keeps up, and then stops
+		if s := read(17, 20); s.Oldest != want {
+			t.Errorf("reading %d: the oldest record has waited for %v, want %v", i, s.Oldest, want)
+		}
+	}
+}

@@ -110,6 +110,9 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return OK, t.stillMore(a, s)
 	case s.Ready+s.Locked == 0 && s.Retrying > 0:
 		return OK, comes(a.Arriving) + ", and " + waits(s.Retrying) + " for a retry"
+	case s.Ready == 0 && s.Partitions > 0 && s.Uncommitted > 0:
+		return OK, fmt.Sprintf("%s, and the lag of %s is not known, because the group has committed no offset there",
+			comes(a.Arriving), units.Plural(int64(s.Uncommitted), "partition"))
 	case s.Ready+s.Locked == 0 && a.Arriving == 0:
 		return OK, "no records are arriving or waiting"
 	case s.AutoAck > 0: // nothing shows whether they keep up

@@ -149,6 +149,11 @@ func TestConsumeGroupAfterRetention(t *testing.T) {
 	if strings.Count(r.stderr, "skips 3 records from offset 4") != 1 {
 		t.Errorf("the warning is %q", r.stderr)
 	}
+	seed(t, cluster, numbered("t", 0, 5)...)
+	deleteBefore(t, cluster, 0, 15)
+	if r = fanfold(t, "", "consume", "t", "--group", "g", "-e"); strings.Count(r.stderr, "skips 5 records from offset 10") != 1 {
+		t.Errorf("with nothing left to read, the warning is %q", r.stderr)
+	}
 }
 
 // TestConsumeGroupShares has members come and go: each record is written once,

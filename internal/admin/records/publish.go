@@ -300,7 +300,7 @@ func (p *Publisher) reason(r *kgo.Record, err error) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return admin.TopicError(p.cfg.Topic, err, "")
 	}
-	if denied := admin.Denied(err, "write topic "+p.cfg.Topic); denied != nil {
+	if denied := admin.Denied(err, "write topic "+p.cfg.Topic+" (the producer role)"); denied != nil {
 		return fmt.Errorf("%s: %w", where, denied)
 	}
 	return fmt.Errorf("%s: %s", where, admin.ProtocolText(err, ""))

@@ -94,7 +94,7 @@ func awaitTopic(ctx context.Context, c *admin.Client, topic string, create bool)
 			continue
 		}
 		if !missing && !kerr.IsRetriable(err) || missing && !create || time.Now().After(deadline) {
-			return 0, false, cmp.Or(admin.Denied(err, "write topic "+topic), admin.TopicError(topic, err, ""))
+			return 0, false, cmp.Or(admin.Denied(err, "write topic "+topic+" (the producer role)"), admin.TopicError(topic, err, ""))
 		}
 		if !wait.For(ctx, appearInterval) {
 			return 0, false, c.Explain(ctx, "look for topic "+topic, ctx.Err())

@@ -86,7 +86,8 @@ func selectPartitions(ctx context.Context, c *admin.Client, plan *Reading) ([]ad
 	for _, name := range plan.Topics {
 		t, ok := details[name]
 		if !ok || t.Err != nil {
-			return nil, admin.TopicError(name, cmp.Or(t.Err, admin.ErrNoSuchTopic), "")
+			denied := admin.Denied(t.Err, "read topic "+name+" (the consumer role)")
+			return nil, cmp.Or(denied, admin.TopicError(name, cmp.Or(t.Err, admin.ErrNoSuchTopic), ""))
 		}
 		for _, p := range plan.Partitions {
 			if _, ok := t.Partitions[p]; !ok {

@@ -50,6 +50,8 @@ type groupReader struct {
 		// left has the end of each partition that the group has not reached yet, as far as is
 		// known. It is nil if the reading has no end.
 		left map[admin.TopicPartition]int64
+		// deleted has the offset up to which the user was told of deleted records.
+		deleted map[admin.TopicPartition]int64
 		// commitErr is the error of the last commit, or nil.
 		commitErr error
 	}
@@ -59,6 +61,7 @@ type groupReader struct {
 func (plan *Reading) readGroup(ctx context.Context, connect Connect, bounds *bounds, sink Sink) error {
 	r := &groupReader{plan: plan, bounds: bounds, heard: time.Now()}
 	r.mu.pending = make(map[admin.TopicPartition]*admin.OffsetRange)
+	r.mu.deleted = make(map[admin.TopicPartition]int64)
 	if plan.To != nil {
 		r.mu.left = make(map[admin.TopicPartition]int64)
 		for _, p := range bounds.partitions {
@@ -143,9 +146,18 @@ func (r *groupReader) skipDeletedLocked(p admin.TopicPartition, start int64) {
 	if pending == nil || pending.From >= start {
 		return
 	}
-	r.plan.Warn(fmt.Errorf("topic %q, partition %d: group %q skips %s from offset %d on, deleted before the group read them",
-		p.Topic, p.Partition, r.plan.Group.Name, units.Plural(start-pending.From, "record"), pending.From))
+	r.warnOfDeleted(p, pending.From, start)
 	pending.From = start
+}
+
+// warnOfDeleted warns once of each gap. The caller holds mu.
+func (r *groupReader) warnOfDeleted(p admin.TopicPartition, from, start int64) {
+	if r.mu.deleted[p] >= start {
+		return
+	}
+	r.mu.deleted[p] = start
+	r.plan.Warn(fmt.Errorf("topic %q, partition %d: group %q skips %s from offset %d on, deleted before the group read them",
+		p.Topic, p.Partition, r.plan.Group.Name, units.Plural(start-from, "record"), from))
 }
 
 // revoked is called before partitions go to another member, and at the end.
@@ -349,6 +361,11 @@ func (r *groupReader) unread(committed map[admin.TopicPartition]kadm.Offset) (*a
 				return nil, err
 			}
 			at.At = from
+		}
+		if start, listed := r.bounds.starts.Lookup(p.Topic, p.Partition); ok && listed && at.At < to && start.Offset >= to {
+			// Nothing is left to read, so this member may end without ever getting the partition.
+			r.warnOfDeleted(p, at.At, start.Offset)
+			at.At = to
 		}
 		if at.At >= to {
 			delete(r.mu.left, p)

@@ -154,7 +154,7 @@ func partitionError(e kgo.FetchError) error {
 		return fmt.Errorf("topic %q, partition %d: the broker has lost records: it was read up to offset %d, and its log now continues at %d; to resume: -p %d --from %d",
 			e.Topic, e.Partition, lost.ConsumedTo, lost.ResetTo, e.Partition, lost.ResetTo)
 	}
-	return cmp.Or(admin.Denied(e.Err, "read topic "+e.Topic), fmt.Errorf("topic %q, partition %d: %s", e.Topic, e.Partition, admin.ProtocolText(e.Err, "")))
+	return cmp.Or(admin.Denied(e.Err, "read topic "+e.Topic+" (the consumer role)"), fmt.Errorf("topic %q, partition %d: %s", e.Topic, e.Partition, admin.ProtocolText(e.Err, "")))
 }
 
 // idle is called when nothing came for a while. The records that ranges wait for may be gone

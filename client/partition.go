@@ -209,6 +209,11 @@ func (d *delivery) request(e *extension) {
 // send returns the result of an extension.
 func (d *delivery) send(ctx context.Context, e *extension) error {
 	d.request(e)
+	return d.await(ctx, e)
+}
+
+// await returns the result of an extension that is queued.
+func (d *delivery) await(ctx context.Context, e *extension) error {
 	select {
 	case err := <-e.done:
 		return err

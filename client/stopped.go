@@ -113,9 +113,22 @@ func (p *partition) watchRunning(now time.Time) (unstarted []*incoming) {
 }
 
 // renewUnchanged queues a renewal after which the lock of a message has the same end. The caller holds mu.
-func (p *partition) renewUnchanged(m *incoming, now time.Time) {
+func (p *partition) renewUnchanged(m *incoming, now time.Time) *extension {
 	lock := max(m.source.(*delivery).lockEnd(m).Sub(now), time.Millisecond)
-	p.mu.extends = append(p.mu.extends, &extension{message: m, lock: lock, done: make(chan error, 1)})
+	e := &extension{message: m, lock: lock, done: make(chan error, 1)}
+	p.mu.extends = append(p.mu.extends, e)
+	return e
+}
+
+// renewSoon is renewUnchanged for a caller that waits for the result.
+func (d *delivery) renewSoon(m *incoming) *extension {
+	p := d.part
+	p.mu.Lock()
+	e := p.renewUnchanged(m, time.Now())
+	s := p.mu.session
+	p.mu.Unlock()
+	s.hurry()
+	return e
 }
 
 // ran returns for how long a message has been worked on, or 0. The caller holds the partition's mutex.

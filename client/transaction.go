@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -85,13 +86,32 @@ func AckAllWith(ctx context.Context, done []*Message, results ...Message) (err e
 	return err
 }
 
-func waitAll(ctx context.Context, all []*Message) error {
+// waitAll returns the first error, but only after all messages are answered, so that no abort overtakes an ack.
+func waitAll(ctx context.Context, all []*Message) (first error) {
 	for _, m := range all {
-		if err := m.Wait(ctx); err != nil {
-			return err
+		first = cmp.Or(first, m.Wait(ctx))
+	}
+	return first
+}
+
+// askIfHeld asks the brokers whether any of several messages is lost or stopped, and returns a function that waits for
+// the responses. An aborted transaction costs each of its messages an attempt, so none may enter one that must fail.
+func askIfHeld(ctx context.Context, all []*Message) (wait func() error) {
+	var asked []*extension
+	if len(all) > 1 {
+		for _, m := range all {
+			asked = append(asked, m.in.source.(*delivery).renewSoon(m.in))
 		}
 	}
-	return nil
+	return func() error {
+		for _, e := range asked {
+			// Other errors, such as that the group allows no renewals, say nothing about the message.
+			if err := e.message.source.(*delivery).await(ctx, e); errors.Is(err, ErrLost) {
+				return err
+			}
+		}
+		return nil
+	}
 }
 
 const (
@@ -172,7 +192,11 @@ func (t *transactor) run(ctx context.Context, c *Client, done []*Message, result
 		t.broken = true
 		return fmt.Errorf("begin a transaction: %w", c.dials.explain(err))
 	}
+	held := askIfHeld(ctx, done)
 	err := errors.Join(c.publishWith(ctx, t.kafka, results)...)
+	if err == nil {
+		err = held()
+	}
 	if err == nil {
 		err = t.accept(ctx, done)
 	}
@@ -182,7 +206,7 @@ func (t *transactor) run(ctx context.Context, c *Client, done []*Message, result
 	if err != nil {
 		_ = t.kafka.AbortBufferedRecords(last)
 		t.broken = t.kafka.EndTransaction(last, kgo.TryAbort) != nil || errors.Is(err, kerr.UnknownTopicID) // see remade
-		return fmt.Errorf("nothing is published, and the message will be redelivered: %w", err)
+		return fmt.Errorf("nothing is published: %w", err)
 	}
 	if err = t.kafka.EndTransaction(last, kgo.TryCommit); err == nil {
 		return nil
@@ -192,7 +216,7 @@ func (t *transactor) run(ctx context.Context, c *Client, done []*Message, result
 	defer cancel()
 	t.broken = t.kafka.EndTransaction(again, kgo.TryAbort) != nil
 	if k := (*kerr.Error)(nil); errors.As(err, &k) && !k.Retriable && k != kerr.UnknownServerError {
-		return fmt.Errorf("nothing is published, and the message will be redelivered: commit: %w", err)
+		return fmt.Errorf("nothing is published: commit: %w", err)
 	}
 	return fmt.Errorf("commit a message with its results: %w: %w", ErrUncertain, c.dials.explain(err))
 }
@@ -204,8 +228,9 @@ func (t *transactor) accept(ctx context.Context, done []*Message) error {
 		return err
 	}
 	in := &transaction{t.id, id, epoch}
-	for _, m := range done {
+	for i, m := range done {
 		if !m.decide(verdict{kind: acceptIn, in: in}) {
+			_ = waitAll(ctx, done[:i]) // the transaction is aborted anyway
 			return fmt.Errorf("message %d of partition %d was acknowledged before, or is lost", m.Offset, m.Partition)
 		}
 	}

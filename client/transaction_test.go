@@ -142,6 +142,36 @@ func TestAckWithOfLostMessage(t *testing.T) {
 	}
 }
 
+func TestAckAllWithOfCancelledJobCostsTheOthersNoAttempt(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	must(t, c.CreateQueue(t.Context(), "jobs", client.QueueOptions{MaxDeliveries: 1, Partitions: 1, Configs: map[string]string{"fanfold.delivery.paced": "false"}}))
+	must(t, c.CreateQueue(t.Context(), "results", client.QueueOptions{}))
+	publish(t, c, "jobs", "0", "cancelled", "1")
+	stop := work(t, func(ctx context.Context) error {
+		return c.SubscribeBatch(ctx, "jobs", func(ctx context.Context, batch []*client.Message) client.Failed {
+			var results []client.Message
+			for _, m := range batch {
+				results = append(results, result(m))
+				if string(m.Value) != "cancelled" {
+					continue
+				}
+				if _, err := c.Jobs("").CancelRunning(t.Context(), m.Name()); err != nil || len(batch) != 3 {
+					t.Errorf("cancel one of %d jobs: %v", len(batch), err)
+				}
+			}
+			if err := client.AckAllWith(ctx, batch, results...); err != nil {
+				return client.AllFailed(batch, err)
+			}
+			return nil
+		}, client.Options{BatchSize: 3, BatchWait: time.Second})
+	})
+	b.AwaitDone("jobs", "jobs")
+	stop()
+	wantOnce(t, committed(t, "results", kgo.SeedBrokers(b.Addr())), 2)
+}
+
 // Brokers lose their power, and leaders move, while messages are taken and their results published.
 // In the end each message has its result once.
 func TestResultsOnceWhileBrokersFail(t *testing.T) { inVirtualTime(t, resultsOnceWhileBrokersFail) }

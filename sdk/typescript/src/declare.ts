@@ -63,6 +63,10 @@ interface Made {
 export function bodyOf(options: Omit<QueueOptions, "group">): Record<string, unknown> {
   const { ifDeleted = "rerun", ...settings } = options;
   if (ifDeleted !== "refuse" && ifDeleted !== "rerun") throw new TypeError(`ifDeleted is ${inspect(ifDeleted)}; it must be "refuse" or "rerun"`);
+  for (const [name, value] of Object.entries(settings)) {
+    // JSON would turn it into null, which leaves the setting as it is.
+    if (typeof value === "number" && !Number.isFinite(value)) throw new RangeError(`${name} is ${value}; it must be a finite number`);
+  }
   if (typeof settings.maxLength === "number") settings.maxLength = String(settings.maxLength);
   // "rerun" is the default, and Fanfold 0.5 does not know the field.
   const body: Record<string, unknown> = ifDeleted === "refuse" ? { if_deleted: ifDeleted } : {};

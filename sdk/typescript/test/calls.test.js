@@ -80,6 +80,8 @@ test("sizes are bytes, and a lone surrogate is refused outside JSON", () => {
 test("an unknown option is refused before any request", limit, async (t) => {
   const { queue, calls } = await fake(t, () => ok);
   await assert.rejects(queue.declare("q", { maxDelivery: 1 }), /no option "maxDelivery"/);
+  await assert.rejects(queue.declare("q", { maxDeliveries: Infinity }), /maxDeliveries is Infinity/);
+  await assert.rejects(queue.declare("q", { concurrency: NaN }), /concurrency is NaN/);
   await assert.rejects(queue.declare("q", { ifDeleted: true }), /ifDeleted is true/);
   await assert.rejects(queue.declareSchedule("s", "q", 1, { tz: "UTC" }), /no option "tz"/);
   await assert.rejects(queue.cancel("q:0:0", { force: true }), /no option "force"/);

@@ -56,7 +56,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 		}
 	}
 	if slices.ContainsFunc(resp.Topics, lacksLeader) {
-		c.sendElsewhere()
+		c.askElsewhere()
 	}
 	for i := range resp.Topics {
 		if req.IncludeTopicAuthorizedOperations && resp.Topics[i].ErrorCode == 0 {

@@ -93,7 +93,7 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string) kmsg.Find
 		}
 		err = protocol.Errorf(kerr.CoordinatorNotAvailable, "node %d has no listener %s", node.ID, c.listener.Name)
 	}
-	c.sendElsewhere()
+	c.askElsewhere()
 	fillError(&out.ErrorCode, &out.ErrorMessage, err)
 	return out
 }

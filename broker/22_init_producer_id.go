@@ -34,7 +34,7 @@ func (c *conn) initProducerID(ctx context.Context, req *kmsg.InitProducerIDReque
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	p, err := c.srv.newProducer(ctx, req)
 	if err != nil {
-		c.sendElsewhere()
+		c.askElsewhere()
 		c.srv.log.Info("a producer got no id", "peer", c.nc.RemoteAddr().String(), "cause", err)
 		resp.ErrorCode, _ = protocol.ErrorOf(err)
 		return resp

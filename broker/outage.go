@@ -38,8 +38,17 @@ func (s *Server) disconnectClients(error) {
 
 // sendElsewhere closes the connection if the node is out of service, and reports whether it did. The command line
 // chooses a node by itself, and must be able to examine the last node of a cluster.
-func (c *conn) sendElsewhere() bool {
-	if c.srv.health.Outage() == nil || c.listener.ofGateway {
+func (c *conn) sendElsewhere() bool { return c.srv.health.Outage() != nil && c.dismiss() }
+
+// askElsewhere is sendElsewhere for a question that only current metadata could answer.
+func (c *conn) askElsewhere() {
+	if c.srv.health.MetadataOutage() != nil {
+		c.dismiss()
+	}
+}
+
+func (c *conn) dismiss() bool {
+	if c.listener.ofGateway {
 		return false
 	}
 	if software := c.software.Load(); software != nil && software.name == commandLineSoftware {

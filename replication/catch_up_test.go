@@ -131,7 +131,7 @@ func TestReturningReplicaGainsOnFasterWriters(t *testing.T) {
 		defer writeSteadily(c, rep, 1<<19, 500*time.Millisecond)()
 		c.start(3)
 		<-time.After(3 * rateWindow) // its first request was made while it was still in sync
-		const written = 1 << 20 // a second, which is 50 times the limit
+		const written = 1 << 20      // a second, which is 50 times the limit
 		got := follower(rep, 3).CatchUp
 		if got.Bytes < 8<<20 || got.Rate < written || got.Rate > 3*written/2 || got.Gain < written/8 || got.Gain > written/2 {
 			t.Errorf("it gets on with %+v", got)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -101,6 +102,38 @@ func runInZones(t *testing.T, f *fleet, seed uint64) {
 	t.Logf("figures: %d records copied in %d transactions", copying.compare(), copying.commits)
 	l.checkJobs(workers)
 	f.checkComplaints()
+}
+
+// Heartbeats are small, so they still pass a link with a wrong MTU, while records do not.
+func TestWrongMTUIsNoWorseThanADeadNode(t *testing.T) {
+	f := newFleet(t, 3)
+	relay := f.wireByZones(1, proctest.Distance{}, proctest.Distance{})
+	f.start()
+	f.createTopic(plainTopic, 3)
+	producer := f.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	writeToAll := func() {
+		ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
+		defer cancel()
+		for partition := range int32(3) {
+			if err := producer.ProduceSync(ctx, &kgo.Record{Topic: plainTopic, Partition: partition, Value: make([]byte, 2000)}).FirstErr(); err != nil {
+				t.Fatalf("partition %d: %v", partition, err)
+			}
+		}
+	}
+	writeToAll()
+	for _, other := range []int32{1, 2} {
+		relay.Set(other, 3, proctest.Distance{MTU: 1400})
+	}
+	began := time.Now()
+	writeToAll()
+	t.Logf("figures: writes continued after %v", time.Since(began).Round(100*time.Millisecond))
+	useBrokers(t, strings.Join(f.addresses, ","))
+	awaitStatus(t, exitFailed, "1 out of service", "it cannot reach a majority of the nodes")
+	writeToAll()
+	for _, other := range []int32{1, 2} {
+		relay.Set(other, 3, proctest.Distance{})
+	}
+	f.awaitInSync()
 }
 
 // TestRoundTripsBetweenNodes counts the consecutive round trips between nodes that each operation needs, and compares

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -74,7 +75,9 @@ To list all settings with their units and defaults, run: fanfold config show`,
 		if secure.checkOnly {
 			return a.finishCheck(cmd.Context(), s, *file)
 		}
-		return a.serve(cmd.Context(), s, &secure, *file, a.newLogger(logLevel.value, logFormat.value), began)
+		log := newLogWriter(a.stderr)
+		defer log.close()
+		return a.serve(cmd.Context(), s, &secure, *file, newLogger(log, logLevel.value, logFormat.value), began)
 	}
 	return cmd
 }
@@ -89,15 +92,15 @@ func noServeArgs(cmd *cobra.Command, args []string) error {
 	return cobra.NoArgs(cmd, args)
 }
 
-// newLogger is the broker's log, on standard error.
-func (a *app) newLogger(level, format string) *slog.Logger {
+// newLogger returns the broker's log.
+func newLogger(to io.Writer, level, format string) *slog.Logger {
 	var l slog.Level
 	_ = l.UnmarshalText([]byte(level)) // one of the choices
 	options := &slog.HandlerOptions{Level: l}
 	if format == "json" {
-		return slog.New(slog.NewJSONHandler(a.stderr, options))
+		return slog.New(slog.NewJSONHandler(to, options))
 	}
-	return slog.New(slog.NewTextHandler(a.stderr, options))
+	return slog.New(slog.NewTextHandler(to, options))
 }
 
 // running is a server and the settings that it was started with, for what serve prints.

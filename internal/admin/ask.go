@@ -47,6 +47,9 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 	if len(brokers) == 0 {
 		brokers = c.SeedBrokers()
 	}
+	if b := c.responsive.Load(); b != nil { // a machine that is off costs seconds each time that it is asked
+		brokers = slices.Insert(brokers, 0, b)
+	}
 	if w := c.witness.Load(); w != nil {
 		brokers = slices.Insert(brokers, 0, c.Broker(int(w.node)))
 	}
@@ -54,6 +57,7 @@ func (c *Client) askWithin(ctx context.Context, limit time.Duration, req kmsg.Re
 	for _, b := range brokers {
 		resp, err := askBroker(ctx, b, limit, req)
 		if err == nil {
+			c.responsive.Store(b)
 			return resp, nil
 		}
 		if last = err; ctx.Err() != nil {

@@ -50,14 +50,15 @@ type Options struct {
 // because that explains why a request was never answered.
 type Client struct {
 	*kgo.Client
-	Admin   Admin
-	groups  *groupcall.Sender
-	options Options
-	more    []kgo.Opt
-	called  atomic.Pointer[kgo.Broker] // it has answered the last call about queues
-	witness atomic.Pointer[witness]    // askAny asks it first; nil while no node had a stale view
-	turns   atomic.Uint32              // see anyBroker
-	dialing struct {
+	Admin      Admin
+	groups     *groupcall.Sender
+	options    Options
+	more       []kgo.Opt
+	called     atomic.Pointer[kgo.Broker] // it has answered the last call about queues
+	witness    atomic.Pointer[witness]    // askAny asks it first; nil while no node had a stale view
+	responsive atomic.Pointer[kgo.Broker] // it responded to askAny last, and is asked next
+	turns      atomic.Uint32              // see anyBroker
+	dialing    struct {
 		sync.Mutex
 		address string
 		err     error       // nil after a success

@@ -141,7 +141,10 @@ func lookForLosses(ctx context.Context, c *Client, specs []TopicSpec) (l *Losses
 		l.Metadata = m.Problem
 	}
 	if l.Metadata != "" || len(l.Partitions) > 0 {
-		v.gatherOutages(ctx, c)
+		v.gatherFindings(ctx, c)
+		if ids := v.withoutStore(); l.Metadata != "" && len(ids) > 0 && len(l.down) == 0 {
+			return nil, false, fmt.Errorf("all nodes are running, so nothing needs a recovery: make the metadata store of %s writable again; see the cause with: fanfold cluster status", NodesText(ids))
+		}
 		if ids := v.outOfService(); len(ids) > 0 {
 			return nil, false, fmt.Errorf("%s running, but out of service, and a recovery would discard the records there; see the cause with: fanfold cluster status. To recover without a node, stop it first", AreNodes(ids))
 		}

@@ -81,8 +81,11 @@ func (s *Status) judgeMetadata(v *Cluster) {
 		if v.quorumErr != nil {
 			what = "the state of the metadata is not known: " + what
 		}
-		s.problem(v.reviveAdvice("start the nodes that are down: changes of topics, configs and leaders wait until a majority of the voters is up; if they never come back: fanfold cluster recover"),
-			"%s", what)
+		fix := v.reviveAdvice("start the nodes that are down: changes of topics, configs and leaders wait until a majority of the voters is up; if they never come back: fanfold cluster recover")
+		if ids := v.withoutStore(); len(ids) > 0 {
+			fix = "first make the metadata store of " + NodesText(ids) + " writable again"
+		}
+		s.problem(fix, "%s", what)
 	case m != nil && len(m.Silent) > 0 && !slices.ContainsFunc(m.Silent, func(id int32) bool { return v.node(id) != nil && !v.up(id) }):
 		s.problem("look at the logs of these nodes", "%s", m.Problem)
 	}

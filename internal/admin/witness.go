@@ -142,6 +142,16 @@ func (v *Cluster) outOfService() (ids []int32) {
 	return ids
 }
 
+// withoutStore returns the running nodes that report a fault of their metadata store.
+func (v *Cluster) withoutStore() (ids []int32) {
+	for _, n := range v.nodes {
+		if n.Up && n.reports(finding.Metadata) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
 // reviveAdvice returns advice for a problem that is caused by missing nodes. It replaces the given advice while a node
 // is out of service, because then starting nodes does not help, and a recovery would lose records needlessly.
 func (v *Cluster) reviveAdvice(advice string) string {

@@ -16,6 +16,9 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	if n.mesh == nil {
 		return nil // all changes are made here
 	}
+	if h := n.health.Load(); h != nil && h.state.Load().standing == following { // waiting cannot help
+		return protocol.Errorf(kerr.LeaderNotAvailable, "node %d has no current metadata, because its disk is full; ask another node", n.opts.NodeID)
+	}
 	if err := n.barriers.await(ctx, n.metadata.AwaitLeader); err != nil {
 		return protocol.Errorf(kerr.LeaderNotAvailable, "node %d cannot find out whether its metadata is current: %v", n.opts.NodeID, err)
 	}

@@ -63,8 +63,6 @@ const (
 	inService standing = iota
 	// following means that the node leads only what the others cannot lead without it.
 	following
-	// replicasOnly is following, but the node is also out of service.
-	replicasOnly
 	// withdrawn means that the node is out of service, and appears dead to the others.
 	withdrawn
 )
@@ -98,8 +96,6 @@ type observation struct {
 
 	// majoritySound means that the other nodes that are running without a fault are a majority of the metadata's voters.
 	majoritySound bool
-	// needed means that the node's replicas still work, and that a partition would stop without one of them.
-	needed bool
 }
 
 // standing returns how far a node should leave its work to the others.
@@ -110,9 +106,9 @@ func (o observation) standing() standing {
 	case o.fault == raftextra.MetadataFull:
 		// Replicas fill up together, and workers must be able to drain the queues through every node.
 		return following
-	case o.needed:
-		return replicasOnly
 	}
+	// This holds even if a partition then lacks a majority. Without current metadata, the node would confirm writes to
+	// topics that were deleted.
 	return withdrawn
 }
 
@@ -130,9 +126,9 @@ func (s healthState) next(o observation) healthState {
 		s.alone = 0
 	}
 	switch {
-	case s.standing >= replicasOnly && faultText[o.fault] != nil:
+	case s.standing == withdrawn && faultText[o.fault] != nil:
 		s.outage = faultText[o.fault]
-	case s.standing >= replicasOnly: // the fault has just ended, and remains the reason
+	case s.standing == withdrawn: // the fault has just ended, and remains the reason
 	case s.alone >= cutOffAfter, s.outage != nil && o.cutOff:
 		s.outage = errCutOff
 	default:
@@ -233,9 +229,8 @@ func (h *Health) run(ctx context.Context) {
 // observe makes one check. It must not touch the disk, which may hang.
 func (h *Health) observe() observation {
 	n := h.node
-	probed := h.probe.result()
 	var o observation
-	o.fault, o.detail = h.ownFault(probed)
+	o.fault, o.detail = h.ownFault(h.probe.result())
 	nodes := n.Image().Nodes()
 	var heard, voters, soundVoters int
 	for _, other := range nodes {
@@ -246,34 +241,7 @@ func (h *Health) observe() observation {
 	}
 	o.cutOff = 2*heard <= len(nodes) && !n.HearsMajority()
 	o.majoritySound = 2*soundVoters > voters
-	o.needed = o.fault != raftextra.NoFault && probed.works() && h.holdsUpMajority()
 	return o
-}
-
-// holdsUpMajority reports whether the other replicas of some partition here are too few to run it.
-func (h *Health) holdsUpMajority() bool {
-	n := h.node
-	image := n.Image()
-	sound := map[int32]bool{}
-	for _, other := range image.Nodes() {
-		sound[other.ID] = h.raft.IsSound(other.ID)
-	}
-	for t := range image.Topics() {
-		for number := range t.Partitions {
-			p := &t.Partitions[number]
-			if _, here := p.On(n.NodeID()); !here {
-				continue
-			}
-			others := 0
-			for _, r := range p.Replicas {
-				others += countIf(sound[r.Node])
-			}
-			if 2*others <= len(p.Replicas) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 func countIf(condition bool) int {
@@ -312,13 +280,13 @@ func (h *Health) act(before, now *healthState) {
 	}
 	switch {
 	case now.outage != nil && before.outage == nil:
-		logger.Error("this node is out of service, and sends its clients to the other nodes", "cause", now.outage, "error", now.detail)
 		h.mu.Lock()
 		listeners := slices.Clone(h.mu.onOutage)
 		h.mu.Unlock()
 		for _, f := range listeners {
 			f(now.outage)
 		}
+		logger.Error("this node is out of service, and sends its clients to the other nodes", "cause", now.outage, "error", now.detail)
 	case now.outage == nil && before.outage != nil:
 		logger.Warn("this node is in service again") // so that a log which shows the start also shows the end
 	}

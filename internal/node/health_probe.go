@@ -19,8 +19,6 @@ const (
 	probeInterval = time.Second
 	// probeHangsAfter is how long a probe may take before the disk counts as hanging.
 	probeHangsAfter = time.Second
-	// probeStuckAfter separates a slow disk, whose replicas are still better than none, from one that has stopped.
-	probeStuckAfter = 6 * time.Second
 	// probeName is removed as soon as the file is open, so a copy of the directory does not have it.
 	probeName = "probe.tmp"
 )
@@ -32,8 +30,7 @@ type diskProbe struct {
 		sync.Mutex
 		running bool
 		waited  time.Duration // for how many health checks the running probe has not returned
-		took    time.Duration // waited of the last probe that has returned
-		err     error         // of that probe
+		err     error         // of the last probe that has returned
 	}
 }
 
@@ -60,19 +57,15 @@ func (p *diskProbe) end(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.running = false
-	p.mu.took = p.mu.waited
 	p.mu.waited = 0
 	p.mu.err = err
 }
 
 // probeResult is the state of the disks.
 type probeResult struct {
-	hangs, stuck bool
-	err          error
+	hangs bool
+	err   error
 }
-
-// works reports whether writes succeed, even if slowly.
-func (r probeResult) works() bool { return !r.stuck && r.err == nil }
 
 // result returns the state of the disks. Each health check calls it once.
 func (p *diskProbe) result() probeResult {
@@ -81,7 +74,7 @@ func (p *diskProbe) result() probeResult {
 	if p.mu.running {
 		p.mu.waited += healthInterval
 	}
-	return probeResult{hangs: p.mu.waited >= probeHangsAfter, stuck: max(p.mu.waited, p.mu.took) >= probeStuckAfter, err: p.mu.err}
+	return probeResult{hangs: p.mu.waited >= probeHangsAfter, err: p.mu.err}
 }
 
 // probedDirs returns one directory on each disk without which the node is of no use. A disk that holds only some

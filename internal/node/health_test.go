@@ -14,7 +14,6 @@ func TestHealthDecision(t *testing.T) {
 		hangs    = observation{fault: raftextra.DiskHangs, majoritySound: true}
 		allHang  = observation{fault: raftextra.DiskHangs}
 		noStore  = observation{fault: raftextra.MetadataFails, majoritySound: true}
-		needed   = observation{fault: raftextra.MetadataFails, majoritySound: true, needed: true}
 		alone    = observation{fault: raftextra.MetadataFails}
 		full     = observation{fault: raftextra.MetadataFull, majoritySound: true}
 		healed   = observation{cutOff: true, majoritySound: true} // a withdrawn node hears nobody
@@ -45,7 +44,6 @@ func TestHealthDecision(t *testing.T) {
 		"cut off":                                    {{cutOff, cutOffAfter, in, errCutOff}, {well, healthInterval, in, nil}},
 		"the metadata store fails, and then another node": {
 			{noStore, settleAfter, withdrawn, faultText[raftextra.MetadataFails]},
-			{needed, settleAfter, replicasOnly, faultText[raftextra.MetadataFails]},
 			{alone, settleAfter, in, nil},
 		},
 		"a slow write on a full disk": {{full, time.Hour, follows, nil}, {hangs, almost, follows, nil}},

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -59,14 +60,22 @@ func (m *Mesh) keepAlive() {
 	}
 }
 
-// reportSilent wakes keepRoute for the peers that do not answer.
+func isStuck(c *conn) bool { return c != nil && c.isSilent() }
+
+// reportSilent wakes keepRoute for the peers that do not answer, and tests the links on which only some lanes do.
 func (m *Mesh) reportSilent() {
+	var doubted []*conn
 	m.mu.RLock()
-	defer m.mu.RUnlock()
 	for _, n := range m.mu.nodes {
 		if !n.answers(m.now()) {
 			signal(n.silent)
+		} else if slices.ContainsFunc(n.out[:], isStuck) {
+			doubted = append(doubted, n.out[Urgent])
 		}
+	}
+	m.mu.RUnlock()
+	for _, urgent := range doubted {
+		urgent.ping(padding[:]) // if the link loses large packets, this lane gets stuck too, and the link counts as broken
 	}
 }
 
@@ -76,11 +85,8 @@ func (c *conn) keepAlive(now int64) {
 	if c.away.Load() {
 		return // this node itself is not reading
 	}
-	if c.dialed && time.Duration(now-c.lastRead.Load()) >= pingAfter && c.pinged.CompareAndSwap(false, true) {
-		answered := func([]byte, error) { c.pinged.Store(false) }
-		if _, err := c.send(newFrame(control, typeRequest, nil, nil), pending{done: answered}); err != nil {
-			c.pinged.Store(false) // the answers that wait there come first
-		}
+	if c.dialed && time.Duration(now-c.lastRead.Load()) >= pingAfter {
+		c.ping(nil)
 	}
 	silence := c.silence(now)
 	switch {
@@ -90,6 +96,17 @@ func (c *conn) keepAlive(now int64) {
 		}
 	case c.dialed && c.quiet(now, silence) >= silentOther, !c.dialed && c.quiet(now, silence) >= silentAccepted:
 		c.close(errSilent)
+	}
+}
+
+// ping sends a request that the peer answers at once, unless the last one is unanswered.
+func (c *conn) ping(payload []byte) {
+	if !c.pinged.CompareAndSwap(false, true) {
+		return
+	}
+	answered := func([]byte, error) { c.pinged.Store(false) }
+	if _, err := c.send(newFrame(control, typeRequest, payload, nil), pending{done: answered}); err != nil {
+		c.pinged.Store(false) // the answers that wait there come first
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 type Distance struct {
 	RoundTrip time.Duration
 	Loss      float64 // the fraction of the packets that is lost, in each direction
+	MTU       int     // larger packets are lost without notice to the sender; 0: none
 }
 
 const (
@@ -129,7 +130,7 @@ func (r *Relay) forward(from int32, random *rand.Rand) {
 			continue
 		}
 		d := p.distance.Load()
-		if random.Float64() < d.Loss {
+		if random.Float64() < d.Loss || d.MTU > 0 && size > d.MTU {
 			r.lost.Add(1)
 			continue
 		}

@@ -301,31 +301,22 @@ func (c amqpCluster) wantPublish(node int32, topic string) {
 	}
 }
 
-func TestSickNodeKeepsThePartitionsThatNeedIt(t *testing.T) {
+// Without current metadata, the node would confirm writes to a topic that was deleted meanwhile.
+func TestSickNodeWithdrawsAlthoughAPartitionNeedsIt(t *testing.T) {
 	withHealthyCluster(t, func(c amqpCluster) {
 		c.createOn("one", 3)
-		c.createOn("two", 3, 2)
 		sick := c.Node(3)
 		sick.disk.FailMetadata(syscall.EIO)
 		c.callHTTP(1, http.MethodPut, "/v1/queues/first", "{}")
-		c.pass(time.Minute)
-		if sick.Local().Ready() == nil || !namesProblem(c.status(1), sick, "its metadata store cannot be written") {
-			c.t.Errorf("the readiness is %v, and the problems are %v", sick.Local().Ready(), c.status(1).Problems)
+		c.pass(continuesWithin)
+		if c.Node(1).Local().Alive(3) || !namesProblem(c.status(1), sick, "its metadata store cannot be written") {
+			c.t.Errorf("the node has not withdrawn, or is not among the problems %v", c.status(1).Problems)
 		}
-		for _, topic := range []string{"one", "two", "jobs"} {
-			c.wantPublish(1, topic)
-		}
+		c.wantPublish(1, "jobs")
 		for i := range 12 { // enough that each coordinator is needed
 			if status := c.callHTTP(2, http.MethodPut, fmt.Sprint("/v1/queues/q", i), "{}"); status != http.StatusCreated {
 				c.t.Errorf("declaring queue %d: %d", i, status)
 			}
-		}
-
-		// A disk that has stopped is of no use to any partition.
-		sick.disk.Hang()
-		c.pass(continuesWithin)
-		if c.Node(1).Local().Alive(3) {
-			c.t.Error("the node has not withdrawn")
 		}
 		if check, err := admin.CheckStop(c.t.Context(), c.operator(1), 3); err != nil || check.Safe {
 			c.t.Errorf("for the only replica of a partition, can-stop says %+v, %v", check, err)

@@ -73,7 +73,7 @@ func (c *Client) subscribeInOrder(ctx context.Context, topic string, o *Options,
 	start, err := c.prepareGroup(ctx, topic, o)
 	if err != nil {
 		if ctx.Err() != nil {
-			return nil
+			return nil //nolint:nilerr // the program has ended the subscription
 		}
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}

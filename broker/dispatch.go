@@ -41,6 +41,11 @@ func (c *conn) dispatch(f *wire.Buffer, granted grant) error {
 		c.srv.release(&granted)
 		return refusal
 	}
+	if h.Key != apiVersionsKey && c.srv.health.Withdrawn() && c.dismiss() { // ApiVersions identifies the command line
+		f.Free()
+		c.srv.release(&granted)
+		return errDismissed
+	}
 	a := findAPI(h.Key)
 	if err != nil || a == nil || !a.serves(h.Version) {
 		defer c.srv.release(&granted)

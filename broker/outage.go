@@ -2,6 +2,7 @@ package broker
 
 import (
 	"maps"
+	"net"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,7 +15,11 @@ import (
 // Kafka's protocol has no way to say "ask another broker". librdkafka and the Java client keep asking the broker to
 // which they are connected, whatever it responds, and move on only when the connection ends. So a node that is out of
 // service closes the connection where it would otherwise respond that it knows no leader or coordinator. It still
-// serves the partitions that it can lead without the others, and the requests that describe it.
+// serves the partitions that it can lead without the others, because it may be the last node. A node that has withdrawn
+// knows that the others are working, and serves only the command line: its topics may have been deleted meanwhile.
+
+// errDismissed ends a connection that dismiss has closed.
+var errDismissed = net.ErrClosed
 
 // commandLineSoftware is the name that Fanfold's command line gives in ApiVersions.
 const commandLineSoftware = "fanfold"

@@ -91,7 +91,7 @@ func (a *app) recoverMetadata(dir string, execute, asJSON bool) error {
 	if execute {
 		fmt.Fprintf(a.stdout, "This is now the cluster's metadata, and node %d is its only voter. Start this node, then\nthe other surviving nodes, and then recover the partitions: fanfold cluster recover\n", m.NodeID)
 	} else {
-		fmt.Fprintln(a.stdout, "Nothing was changed. Compare these numbers with those of the other surviving nodes. With --execute,\nthis copy becomes the cluster's metadata, and any change that it lacks is lost.")
+		fmt.Fprintln(a.stdout, "Nothing was changed. Compare these numbers with those of the other surviving nodes. With --execute,\nthis copy becomes the cluster's metadata, and any change that it lacks is lost.\nFirst run fanfold cluster status against each other node: if the cluster works there, this node is only cut off.")
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/node"
 	nodeserver "github.com/fanfold/fanfold/internal/server" // the tests have a type named server
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -162,6 +163,9 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, file s
 		expelled = context.Cause(r.Node.Membership())
 	}
 	logger.Info("stopping")
+	if h := node.HealthOf(r.Node); h.Withdrawn() && h.DiskHangs() { // closing its files would never end
+		return errors.New("the node has stopped without closing its files, because its disk does not respond; its next start checks them, as after a crash")
+	}
 	r.Drain()
 	return errors.Join(expelled, r.stop())
 }

@@ -160,13 +160,16 @@ func (c *Client) skip(addresses []string) {
 	}
 }
 
+func (o *Options) connect(ctx context.Context, network, address string) (net.Conn, error) {
+	if o.Dial != nil {
+		return o.Dial(ctx, network, address)
+	}
+	return (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, network, address)
+}
+
 // open connects to an address, with TLS if that is configured.
 func (o *Options) open(ctx context.Context, network, address string) (net.Conn, error) {
-	dial := o.Dial
-	if dial == nil {
-		dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
-	}
-	conn, err := dial(ctx, network, address)
+	conn, err := o.connect(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +178,9 @@ func (o *Options) open(ctx context.Context, network, address string) (net.Conn, 
 
 // dial connects and remembers why it could not.
 func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := c.options.open(ctx, network, address)
+	opening, cancel := c.shareOfSeed(ctx, address)
+	defer cancel()
+	conn, err := c.options.open(opening, network, address)
 	if err != nil && ended(ctx) {
 		return nil, err // it was given up, which says nothing about the address
 	}
@@ -199,6 +204,18 @@ func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, e
 		slow.again = true
 	}
 	return conn, err
+}
+
+// shareOfSeed limits the first connection to one of several addresses, so that machines which are switched off leave
+// time for the last one.
+func (c *Client) shareOfSeed(ctx context.Context, address string) (context.Context, context.CancelFunc) {
+	c.dialing.Lock()
+	defer c.dialing.Unlock()
+	seeds := c.options.Brokers
+	if c.dialing.ready || len(seeds) < 2 || address == seeds[len(seeds)-1] {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, max(2*time.Second, firstAnswerTime(c.options.Timeout)/time.Duration(len(seeds))))
 }
 
 // ended reports whether ctx is cancelled or its deadline has passed. ctx.Err alone does not
@@ -321,6 +338,9 @@ func Connect(ctx context.Context, o Options, opts ...kgo.Opt) (*Client, error) {
 	}
 	c.Client, c.Admin = cl, Admin{kadm.NewClient(cl), &elections{client: cl, patience: min(electionPatience, o.Timeout/2)}}
 	c.groups = groupcall.Via(cl)
+	if o.Calls == nil { // the other nodes that it lists may be switched off, or lack current metadata
+		c.responsive.Store(cl.SeedBrokers()[0])
+	}
 	c.Admin.SetTimeoutMillis(int32(min(answerTime(o.Timeout).Milliseconds(), math.MaxInt32)))
 	return c, nil
 }

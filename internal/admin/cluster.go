@@ -75,6 +75,7 @@ type Node struct {
 	peers    peerView
 	limits   map[string]copyLimit // by config
 	slow     bool                 // it answers the other nodes late
+	hangs    bool                 // it is down, but its port accepts connections
 	noSeeds  bool
 	silent   bool // it is up, and does not answer this client
 

@@ -62,7 +62,11 @@ func (s *Status) judgeNodes(v *Cluster) {
 			if v.inProcess { // it cannot tell a stopped node from one that is cut off
 				fix = "if it is running, find the cause with: fanfold cluster status; " + fix
 			}
-			s.problem("start it again; "+fix,
+			start := "start it again; "
+			if n.hangs {
+				start = "its port accepts connections, so it is frozen, or is starting and cannot reach the other nodes: check its log, and the firewalls between the peer addresses; "
+			}
+			s.problem(start+fix,
 				"node %d (%s) is down; it holds %s", n.ID, cmp.Or(n.Address, "of unknown address"), units.Plural(int64(n.Replicas), "replica"))
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -58,7 +59,7 @@ func (c *Client) findWitness(ctx context.Context, stale *kmsg.DescribeClusterRes
 	for _, b := range stale.Brokers {
 		asking.Go(func() {
 			address := addressText(b.Host, b.Port)
-			if view := c.describeAt(ctx, address, describeAllRequest()); isFrom(view, stale.ClusterID, b.NodeID) && isWitness(view) {
+			if view, _ := c.describeAt(ctx, address, describeAllRequest()); isFrom(view, stale.ClusterID, b.NodeID) && isWitness(view) {
 				found <- &witness{b.NodeID, address, view}
 				cancel()
 			}
@@ -90,12 +91,19 @@ func isFrom(resp *kmsg.DescribeClusterResponse, clusterID string, node int32) bo
 }
 
 // describeAt sends a request over a connection of its own, because franz-go connects only to the nodes in its last
-// Metadata response. It returns nil after any failure.
-func (c *Client) describeAt(ctx context.Context, address string, req *kmsg.DescribeClusterRequest) *kmsg.DescribeClusterResponse {
+// Metadata response. It returns nil after any failure. hangs reports that the port accepts connections, but is silent.
+func (c *Client) describeAt(ctx context.Context, address string, req *kmsg.DescribeClusterRequest) (_ *kmsg.DescribeClusterResponse, hangs bool) {
 	ctx, cancel := context.WithTimeout(ctx, c.directTime())
 	defer cancel()
+	var accepted atomic.Bool
+	options := c.options
+	options.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := c.options.connect(ctx, network, address)
+		accepted.Store(err == nil)
+		return conn, err
+	}
 	dial := func(_ context.Context, network, address string) (net.Conn, error) {
-		conn, err := c.options.open(ctx, network, address)
+		conn, err := options.open(ctx, network, address)
 		if err == nil {
 			context.AfterFunc(ctx, func() { _ = conn.Close() }) // franz-go's handshake ignores the request's context
 		}
@@ -103,14 +111,14 @@ func (c *Client) describeAt(ctx context.Context, address string, req *kmsg.Descr
 	}
 	direct, err := kgo.NewClient(append(c.options.clientOptions(), kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.DisableClientMetrics())...)
 	if err != nil {
-		return nil
+		return nil, false
 	}
 	defer direct.Close()
 	resp, err := req.RequestWith(ctx, direct.SeedBrokers()[0])
 	if err != nil || resp.ErrorCode != 0 {
-		return nil
+		return nil, accepted.Load() && ended(ctx)
 	}
-	return resp
+	return resp, false
 }
 
 // gatherOutages asks the nodes that the cluster does not hear whether they are running, and what is wrong with them.
@@ -118,7 +126,8 @@ func (v *Cluster) gatherOutages(ctx context.Context, c *Client) {
 	v.eachOf(func(n *Node) bool { return !n.Up && n.Address != "" && !v.inProcess }, func(n *Node) {
 		req := describeAllRequest()
 		findingwire.Ask(&req.UnknownTags)
-		resp := c.describeAt(ctx, n.Address, req)
+		resp, hangs := c.describeAt(ctx, n.Address, req)
+		n.hangs = hangs
 		if !isFrom(resp, v.clusterID, n.ID) {
 			return
 		}

@@ -8,7 +8,7 @@ import (
 
 // Ask sends a request to another node's server.
 func (n *Node) Ask(node int32, request []byte, done func([]byte, error)) {
-	if n.mesh == nil || n.health.Load().withdrawn() {
+	if n.mesh == nil || n.health.Load().Withdrawn() {
 		done(nil, peer.ErrNotConnected)
 		return
 	}
@@ -28,7 +28,7 @@ func (n *Node) answerAsk(m *peer.Message) {
 		return
 	}
 	answer := n.peerAnswers.Load()
-	if answer == nil || n.health.Load().withdrawn() {
+	if answer == nil || n.health.Load().Withdrawn() {
 		m.Release()
 		m.Refuse(errors.New("the node is not in service"))
 		return

@@ -55,7 +55,7 @@ func (n *Node) serviceFindings() []finding.Finding {
 // metadataFindings reports a metadata store that is offline. The node then learns of no changes, and has no vote.
 func (n *Node) metadataFindings() []finding.Finding {
 	err := raftextra.OfMetadata(n.metadata).Failure()
-	if err == nil || n.health.Load().withdrawn() { // serviceFindings then has the error
+	if err == nil || n.health.Load().Withdrawn() { // serviceFindings then has the error
 		return nil
 	}
 	f := finding.Finding{

@@ -163,6 +163,9 @@ func (h *Health) MetadataOutage() error {
 	return h.Outage()
 }
 
+// DiskHangs reports whether the node's disk does not respond now.
+func (h *Health) DiskHangs() bool { return h != nil && h.state.Load().fault == raftextra.DiskHangs }
+
 // OnOutage registers a function that is called whenever the node goes out of service. It must not block.
 func (h *Health) OnOutage(f func(why error)) {
 	if h == nil {
@@ -192,13 +195,14 @@ func (h *Health) Silent(node int32) error {
 		return nil
 	}
 	fault, running := h.raft.PeerFault(node)
-	if running && h.withdrawn() {
+	if running && h.Withdrawn() {
 		return errAskedIsOut
 	}
 	return faultText[fault]
 }
 
-func (h *Health) withdrawn() bool {
+// Withdrawn reports whether the node has left all its work to the others, which it knows to be a sound majority.
+func (h *Health) Withdrawn() bool {
 	return h != nil && h.state.Load().standing == withdrawn
 }
 

@@ -374,7 +374,7 @@ func (n *Node) sayWaits(err error) {
 	n.knownMu.Lock()
 	origin := n.known.Copy
 	n.knownMu.Unlock()
-	what, args := "waiting for the cluster's metadata; a majority of the nodes that vote on it must run", []any{"error", err}
+	what, args := "waiting for the cluster's metadata; a majority of the nodes that vote on it must run, and this node must reach their peer ports", []any{"error", err}
 	if origin.state() == copyAlone {
 		what = "waiting for the other nodes of the restored cluster; restore each from the same backup with the same seeds, and start them"
 		args = append(args, "seeds", origin.Seeds)

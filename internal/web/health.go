@@ -69,6 +69,10 @@ func (s *Server) turnAway(w http.ResponseWriter, r *http.Request) bool {
 	}
 	gateway.Drain(r)
 	w.Header().Set("Connection", "close")
+	// nginx has no health checks, and cannot tell this response from one after which a publish must not be repeated.
+	if r.Header.Get("Fanfold-Nginx-Retry") != "" {
+		w.Header().Set("X-Accel-Redirect", "@fanfold_retry")
+	}
 	writeNotServed(w, "this node is out of service, because "+why.Error()+"; ask another node")
 	return true
 }

@@ -60,8 +60,9 @@ groups:
           summary: "{{ $labels.instance }} is not responding"
           description: "The other nodes keep running while it is down. Restart it, or check its log."
 
+      # A node that is cut off hears no leader, so all nodes must agree.
       - alert: FanfoldPartitionsWithoutLeader
-        expr: max by (job, namespace) (fanfold_partitions_without_leader{job="fanfold"}) > 0
+        expr: min by (job, namespace) (fanfold_partitions_without_leader{job="fanfold"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:

@@ -97,6 +97,8 @@ func roleHint(op acl.Operation, kind acl.ResourceType) string {
 		return " (the producer role)"
 	case op == acl.Read:
 		return " (the worker or consumer role)"
+	case op == acl.Describe && kind == acl.Group:
+		return " (the consumer, worker or observer role)"
 	case op == acl.Create, op == acl.AlterConfigs, op == acl.Delete && kind == acl.Group:
 		return " (the operator role)"
 	}

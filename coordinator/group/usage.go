@@ -13,7 +13,9 @@ type Usage struct {
 	GroupInfo
 	Offsets []OffsetInfo                  // committed offsets, by topic
 	Begun   []stored.ShareTopicPartitions // what a share group has begun with
-	Others  []stored.ShareTopicPartitions // what is left out of Begun
+	// Subscribed has the topics of a consumer group's members, in no order.
+	Subscribed []string
+	Others     []stored.ShareTopicPartitions // what is left out of Begun
 }
 
 // Usages yields all groups, in no order.
@@ -35,6 +37,11 @@ func (m *Machine) Usages(yield func(Usage) bool) {
 				}
 			}
 		} else if info.Members > 0 {
+			if g.consumer != nil {
+				u.Subscribed = slices.Collect(maps.Keys(g.consumer.subscribed))
+			} else if g.classic != nil {
+				u.Subscribed = slices.Collect(maps.Keys(g.classic.subscribed))
+			}
 			subscribed := map[string]bool{}
 			u.Offsets = slices.DeleteFunc(u.Offsets, func(o OffsetInfo) bool {
 				reads, known := subscribed[o.Topic]

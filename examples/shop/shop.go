@@ -121,20 +121,27 @@ func (s *shop) count(_ context.Context, o Order, _ *client.Message) error {
 }
 
 // keepLedger reads the orders as a stream, and keeps a running total. The total is only in memory, so each start
-// rebuilds it by replaying the topic under a new group name. Unused groups expire after seven days.
+// rebuilds it by replaying the topic, and then follows the new orders in a consumer group.
 func (s *shop) keepLedger(ctx context.Context) error {
 	next := map[int32]int64{} // by partition
 	add := client.Handle(func(_ context.Context, o Order, m *client.Message) error {
 		if m.Offset < next[m.Partition] {
-			return nil // a rebalance has repeated it
+			return nil // the replay has counted it, or a rebalance has repeated it
 		}
 		next[m.Partition] = m.Offset + 1
 		s.total += o.Cents
 		s.log.Info("ledger: added", "order", o.ID, "total_cents", s.total)
 		return nil
 	})
-	group := "ledger-" + time.Now().Format("20060102-150405.000")
-	return s.client.SubscribeInOrder(ctx, "orders", add, client.Options{Group: group})
+	for m, err := range s.client.Read(ctx, "orders", time.Time{}, time.Time{}) {
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		if m != nil {
+			_ = add(ctx, m) // it fails only for a record that is not an order
+		}
+	}
+	return s.client.SubscribeInOrder(ctx, "orders", add, client.Options{Group: "ledger"})
 }
 
 func (s *shop) mail(_ context.Context, o Order, m *client.Message) error {

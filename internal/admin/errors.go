@@ -179,7 +179,7 @@ func GroupError(name string, err error, message string) error {
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
 		return withCode(kerr.NonEmptyGroup, hinted(fmt.Errorf("group %q has active members; stop them first", name), " (to list them: fanfold group describe "+name+")", ""))
 	case errors.Is(err, kerr.GroupAuthorizationFailed) && message == "":
-		return Denied(err, "describe group "+name)
+		return Denied(err, "describe group "+name+" (the consumer, worker or observer role)")
 	}
 	return &refusal{text: fmt.Sprintf("group %q: %s", name, ProtocolText(err, message)), err: err}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -80,7 +81,8 @@ func (b *bounds) ranges() (*admin.Ranges, error) {
 func selectPartitions(ctx context.Context, c *admin.Client, plan *Reading) ([]admin.TopicPartition, error) {
 	details, err := c.Admin.ListTopicsWithInternal(ctx, plan.Topics...)
 	if err != nil {
-		return nil, c.Explain(ctx, "look for topics", err)
+		denied := admin.Denied(err, "read topic "+strings.Join(plan.Topics, ", ")+" (the consumer role)")
+		return nil, cmp.Or(denied, c.Explain(ctx, "look for topics", err))
 	}
 	var selected []admin.TopicPartition
 	for _, name := range plan.Topics {

@@ -34,6 +34,10 @@ type Advice struct {
 	Stuck []queuewire.Trouble `json:"stuck,omitempty"`
 	// Failing lists the queues in which too many jobs fail.
 	Failing []queuewire.Trouble `json:"failing,omitempty"`
+	// NeverCommitted is in how many partitions a consumer group has committed nothing, although records arrived minutes ago.
+	NeverCommitted int `json:"partitions_never_committed,omitempty"`
+	// Deleted is how many records were deleted before a consumer group has read them. It is 0 once the group has moved on.
+	Deleted int64 `json:"deleted_unread,omitempty"`
 
 	Arriving  float64 `json:"arriving_per_second"`
 	Processed float64 `json:"processed_per_second"`
@@ -121,7 +125,10 @@ type Sample struct {
 	Behind     int // partitions in which the group has a lasting lag
 	// Uncommitted is in how many partitions the group has no committed offset, so that its lag is not known.
 	Uncommitted int
-	Standing    int64 // the part of Ready that is in stalled partitions
+	// NeverCommitted and Deleted are as in Advice.
+	NeverCommitted int
+	Deleted        int64
+	Standing       int64 // the part of Ready that is in stalled partitions
 
 	Limits Limits
 	Paused bool

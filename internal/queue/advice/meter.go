@@ -37,6 +37,7 @@ type PartitionReading struct {
 	// Committed and Lag are the committed offset and the lag of a consumer group, or −1 if it has
 	// none.
 	Committed, Lag int64
+	Deleted        int64     // the offsets after Committed that are no longer in the log
 	Oldest         time.Time // the timestamp of the first uncommitted record; zero: there is none, or it is not known
 }
 
@@ -94,6 +95,7 @@ type Meter struct {
 	single    bool                    // the last consumers allowed only one to be active
 
 	processes processes
+	advanced  time.Time // when a consumer group last committed progress in any partition
 
 	queues map[string]*stallDetector // by topic
 }
@@ -109,6 +111,7 @@ type progress struct {
 	at             time.Time // of the reading
 	arrivedAfter   time.Time // the unread records are known to have arrived after this time; zero: it is not known
 	behind         bool      // the committed offset was below the end offset of the previous reading
+	uncommitted    time.Time // when the first record arrived while the group had no offset; zero: none has
 	moved          time.Time // when the committed offset last changed, or the group was not behind
 }
 
@@ -162,6 +165,9 @@ func (m *Meter) Read(r *Reading) Sample {
 	}
 	s.Served = s.Work.served()
 	if s.Done > 0 {
+		m.advanced = r.At
+	}
+	if r.At.Sub(m.advanced) < stuckFor { // in a quiet topic, the other partitions do not advance at every reading
 		s.StuckPartition, s.Standing = w.stalled, w.blocked
 	}
 	return s
@@ -191,9 +197,17 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 	}
 	if p.Committed < 0 || p.Lag < 0 {
 		w.sample.Uncommitted++
+		next.uncommitted = last.uncommitted
+		if next.uncommitted.IsZero() && last.end >= 0 && next.end > last.end {
+			next.uncommitted = w.now
+		}
+		if !next.uncommitted.IsZero() && w.now.Sub(next.uncommitted) >= stuckFor {
+			w.sample.NeverCommitted++
+		}
 		return next
 	}
 	w.sample.Ready += p.Lag
+	w.sample.Deleted += p.Deleted
 	next.arrivedAfter = last.arrivedAfter
 	if last != next && last.end >= 0 && p.Committed >= last.end {
 		next.arrivedAfter = last.at

@@ -122,6 +122,33 @@ func TestBlockedPartition(t *testing.T) {
 }
 
 // Leaders come and go, and are started anew: what they have counted counts once.
+func TestBlockedPartitionOfAQuietTopic(t *testing.T) {
+	g := newOffsetsGroup(2, 10, 0.04, 0.04)
+	g.run(2 * time.Minute)
+	g.blocked = 1
+	g.run(8 * time.Minute)
+	for range 30 {
+		g.run(10 * time.Second)
+		g.want(t, Poison, 1, 2, "partition 1 of orders has been stuck")
+	}
+}
+
+func TestGroupThatNeverCommits(t *testing.T) {
+	var meter Meter
+	var s Sample
+	for minute := range int64(8) {
+		s = meter.Read(&Reading{At: epoch.Add(time.Duration(minute) * time.Minute), Consumers: 1, Partitions: []PartitionReading{
+			{Partition: 0, End: minute, Committed: -1, Lag: -1}, {Partition: 1, End: 5, Committed: -1, Lag: -1},
+		}})
+		if minute < 5 && s.NeverCommitted > 0 {
+			t.Fatalf("it is reported after %d minutes", minute)
+		}
+	}
+	if s.NeverCommitted != 1 {
+		t.Errorf("%d partitions are reported, want the one with new records", s.NeverCommitted)
+	}
+}
+
 func TestLeadersChange(t *testing.T) {
 	var m Meter
 	at := epoch

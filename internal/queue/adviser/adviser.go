@@ -307,9 +307,15 @@ func (r *adviceRound) findEnds(uses []group.Usage) {
 }
 
 // wholeTopics returns the offsets of a consumer group for all partitions of the topics for
-// which it has some.
+// which it has some, or to which its members subscribe.
 func wholeTopics(image *cluster.Image, u *group.Usage) []group.OffsetInfo {
 	v := coordinators.GroupView{GroupInfo: u.GroupInfo, Offsets: u.Offsets}
+	slices.Sort(u.Subscribed)
+	for _, name := range u.Subscribed {
+		if image.Topic(name) != nil && !slices.ContainsFunc(u.Offsets, func(o group.OffsetInfo) bool { return o.Topic == name }) {
+			v.Offsets = append(v.Offsets, group.OffsetInfo{Group: u.ID, Topic: name, Offset: coordinators.NothingCommitted})
+		}
+	}
 	v.Members = 0 // with members, too
 	v.AddUnread(image)
 	return v.Offsets
@@ -365,6 +371,9 @@ func (r *adviceRound) advise(u *group.Usage) {
 	r.mu.Unlock()
 	r.logStalls(u.ID, before.Stalls, now.Stalls)
 	r.logStuck(u.ID, before.Stuck, now.Stuck)
+	if before.Deleted == 0 && now.Deleted > 0 && now.State != advice.Mirrored {
+		r.host.Log.Warn("retention has deleted records that a group has not read", "group", u.ID, "topics", topics, "records", now.Deleted)
+	}
 }
 
 func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backlog) advice.PartitionReading {
@@ -377,6 +386,10 @@ func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backl
 		p.Committed, p.Lag = o.Offset, b.Lag(o.Offset)
 	case u.Members == 0:
 		p.Committed, p.Lag = max(b.LogStart, 0), b.Lag(0) // all of it is unread
+	}
+	// Most clients do not commit past a trailing transaction marker, so one offset proves nothing.
+	if deleted := b.LogStart - o.Offset; u.Kind != kindShare && o.Offset >= 0 && deleted > 1 {
+		p.Deleted = deleted
 	}
 	if r.each && p.Lag > 0 && b.Oldest >= 0 {
 		p.Oldest = time.UnixMilli(b.Oldest)

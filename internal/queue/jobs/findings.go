@@ -79,6 +79,8 @@ const (
 	FallingBehind Kind = "falling behind"
 	OldRecords    Kind = "old records"
 	NoConsumers   Kind = "no consumers"
+	Overtaken     Kind = "records deleted"
+	NoCommits     Kind = "no commits"
 )
 
 // Label returns the words for a badge.
@@ -123,10 +125,23 @@ var groupKinds = map[advice.State]Kind{advice.Stuck: Stuck, advice.Poison: Faili
 // GroupFinding returns what the advice says is wrong with a group. a may be nil. Being stalled, stuck or failing
 // is a finding of each queue of a share group instead.
 func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
-	if a == nil || groupKinds[a.State] == "" || len(a.Stalls)+len(a.Stuck) > 0 || (a.State == advice.Stuck || a.State == advice.Poison) && a.Type == "share" {
+	switch {
+	case a == nil, a.State == advice.Mirrored:
+		return f, false
+	case a.Deleted > 0 && a.State != advice.Stuck && a.State != advice.Poison: // the lag falls with the deletion, so the state may be fine
+		return Finding{Kind: Overtaken, What: "retention has deleted " + units.Plural(a.Deleted, "unread record"), Told: "start or speed up its consumers, or raise the topic's retention"}, true
+	case a.NeverCommitted > 0 && groupKinds[a.State] == "":
+		return Finding{
+			Kind: NoCommits, What: "records have arrived, but its members have committed no offset in " + units.Plural(int64(a.NeverCommitted), "partition"),
+			Told: "check whether the consumers hang, unless they are meant not to commit",
+		}, true
+	case groupKinds[a.State] == "", len(a.Stalls)+len(a.Stuck) > 0, (a.State == advice.Stuck || a.State == advice.Poison) && a.Type == "share":
 		return f, false
 	}
 	f = Finding{Kind: groupKinds[a.State], What: a.Reason, Grave: a.State == advice.Stuck || a.State == advice.Poison}
+	if f.Kind == Stuck {
+		f.Told = "check whether the consumers hang or wait for an open transaction, which fanfold group describe shows"
+	}
 	if f.Kind == FallingBehind {
 		f.Told = cmp.Or(a.Limit, fmt.Sprintf("run %s instead of %d", units.Plural(int64(a.Needed), "consumer"), a.Consumers))
 	}

@@ -94,6 +94,8 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHand
 	running, stopHandlers := handlerContext(reading)
 	defer stopHandlers()
 	r := &reader{client: c, handler: handler, o: o, start: start, running: running, stop: stop, slots: make(chan struct{}, o.Concurrency)}
+	r.letters = make(chan struct{}, 1)
+	r.membership.began = time.Now()
 	r.mu.lanes = map[int32]*lane{}
 	r.mu.next = map[int32]int64{}
 	r.mu.Lock() // the client may call assigned at once
@@ -114,7 +116,8 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHand
 	if o.Grace > 0 {
 		defer time.AfterFunc(o.Grace, stopHandlers).Stop()
 	}
-	r.end(nil)
+	r.end(nil, nil)
+	r.allLanes.Wait()
 	if failure := r.failure.Load(); failure != nil {
 		err = *failure
 	}
@@ -140,7 +143,9 @@ func (r *reader) kafkaOptions(topic string) []kgo.Opt {
 		kgo.AdjustFetchOffsetsFn(r.assigned),
 		kgo.OnPartitionsRevoked(r.revoked),
 		kgo.OnPartitionsLost(r.lost),
-		kgo.WithHooks(&r.client.dials),
+		kgo.WithHooks(&r.client.dials, &r.membership),
+		kgo.FetchMaxWait(streamFetchWait),
+		kgo.ProducerLinger(0),
 		kgo.ProducerBatchMaxBytes(maxLetterBytes), // only the dead-letter topic's own limit should apply
 	}
 	if !r.o.ReadUncommitted {
@@ -160,17 +165,25 @@ type reader struct {
 	handler laneHandler
 	o       *Options
 	start   map[int32]int64       // where partitions without a committed offset begin; if missing, at the oldest message
-	letters sync.Mutex            // held while a dead letter is written, so that an error is about that record
+	letters chan struct{}         // full while a dead letter is written, so that an error is about that record
 	running context.Context       // of the handlers
 	stop    context.CancelFunc    // ends the subscription
 	failure atomic.Pointer[error] // why a lane has ended the subscription
 	slots   chan struct{}         // one is taken while a handler runs
-	mu      struct {
+
+	allLanes   sync.WaitGroup // including those that the reader has given up
+	laneCount  atomic.Int32
+	membership membership
+
+	mu struct {
 		sync.Mutex
 		lanes map[int32]*lane
 		next  map[int32]int64 // the offset that each partition should continue with; negative: any
 	}
 }
+
+// streamFetchWait is how long a fetch waits for records. A partition that was paused is not read until that fetch returns.
+const streamFetchWait = 500 * time.Millisecond
 
 // lookEvery is how often members look whether the topic has more partitions.
 const lookEvery = 10 * time.Second
@@ -259,15 +272,20 @@ func (r *reader) lane(topic string, id [16]byte, number int32) *lane {
 		l.ctx, l.cancel = context.WithCancel(context.Background())
 		l.handling, l.lose = context.WithCancelCause(r.running)
 		r.mu.lanes[number] = l
-		go l.run()
+		r.laneCount.Store(int32(len(r.mu.lanes)))
+		r.allLanes.Go(l.run)
 	}
 	return l
 }
 
 // revoked ends the lanes of partitions that others get, and commits what they have done.
 func (r *reader) revoked(ctx context.Context, kafka *kgo.Client, lost map[string][]int32) {
+	// The group would remove a member that takes longer, and it would not find out until the handlers return.
+	timeout, _ := kafka.OptValue(kgo.RebalanceTimeout).(time.Duration)
+	patience, cancel := context.WithTimeout(context.Background(), timeout*5/6)
+	defer cancel()
 	for _, numbers := range lost {
-		r.end(numbers)
+		r.end(numbers, patience.Done())
 	}
 	if err := kafka.CommitMarkedOffsets(ctx); err != nil && ctx.Err() == nil {
 		r.client.log.Warn("offsets were not committed, so handled messages will be redelivered", "group", r.o.Group, "cause", err)
@@ -287,8 +305,8 @@ func (r *reader) lost(ctx context.Context, kafka *kgo.Client, lost map[string][]
 	r.revoked(ctx, kafka, lost)
 }
 
-// end ends some lanes, or all of them, and waits for their handlers.
-func (r *reader) end(numbers []int32) {
+// end ends some lanes, or all of them, and waits for their handlers. Once giveUp is closed, it cancels those instead.
+func (r *reader) end(numbers []int32, giveUp <-chan struct{}) {
 	r.mu.Lock()
 	var all []*lane
 	for n, l := range r.mu.lanes {
@@ -298,9 +316,17 @@ func (r *reader) end(numbers []int32) {
 			l.cancel()
 		}
 	}
+	r.laneCount.Store(int32(len(r.mu.lanes)))
 	r.mu.Unlock()
 	for _, l := range all {
-		<-l.over
+		select {
+		case <-l.over:
+		case <-giveUp:
+		}
+		if !isClosed(l.over) {
+			r.client.log.Warn("a handler has not returned in time for a rebalance; its message will be redelivered", "topic", l.topic, "partition", l.number, "group", r.o.Group)
+			l.lose(ErrLost)
+		}
 		l.lose(nil)
 		// A pause outlasts the assignment, and the partition may come back.
 		r.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})

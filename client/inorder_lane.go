@@ -32,12 +32,18 @@ type lane struct {
 	}
 }
 
-// mostWaiting is how many messages wait for a lane before its partition is read no further, unless a batch
-// may have more.
-const mostWaiting = 1000
-
-// mostWaitingBytes is the same limit for large messages. A batch that reaches it counts as full.
-const mostWaitingBytes = 8 << 20
+// A lane's partition is paused while the lane is full, and resumed when it is half empty. The rest must last until the
+// next fetch (streamFetchWait), so the lanes share a generous budget.
+const (
+	// mostWaiting is how many messages may always wait for a lane, unless a batch may have more.
+	mostWaiting = 1000
+	// mostWaitingBytes limits one lane, even if it has fewer messages. A batch that reaches it counts as full.
+	mostWaitingBytes = 8 << 20
+	// sharedWaitingBytes is divided among a reader's lanes.
+	sharedWaitingBytes = 64 << 20
+	// recordOverhead is roughly the memory of a kgo.Record without its contents.
+	recordOverhead = 200
+)
 
 func bytesOf(records []*kgo.Record) (bytes int) {
 	for _, r := range records {
@@ -46,8 +52,14 @@ func bytesOf(records []*kgo.Record) (bytes int) {
 	return bytes
 }
 
-// capacity returns how many records may wait. At least a full batch fits into half of that, where fetching resumes.
-func (l *lane) capacity() int { return max(mostWaiting, 2*l.reader.o.BatchSize) }
+// exceeds reports whether the lane has more than 1/parts of its capacity. A full batch fits into half of that. The
+// caller holds mu.
+func (l *lane) exceeds(parts int) bool {
+	records := len(l.mu.records)
+	share := min(mostWaitingBytes, sharedWaitingBytes/max(1, int(l.reader.laneCount.Load())))
+	tooMany := records > max(mostWaiting, 2*l.reader.o.BatchSize)/parts && l.mu.bytes+records*recordOverhead > share/parts
+	return tooMany || l.mu.bytes > mostWaitingBytes/parts
+}
 
 // put adds records to a lane.
 func (l *lane) put(records []*kgo.Record) {
@@ -55,7 +67,7 @@ func (l *lane) put(records []*kgo.Record) {
 	defer l.mu.Unlock()
 	l.mu.records = append(l.mu.records, records...)
 	l.mu.bytes += bytesOf(records)
-	if !l.mu.paused && (len(l.mu.records) > l.capacity() || l.mu.bytes > mostWaitingBytes) {
+	if !l.mu.paused && l.exceeds(1) {
 		l.mu.paused = true
 		l.reader.kafka.PauseFetchPartitions(map[string][]int32{l.topic: {l.number}})
 	}
@@ -76,7 +88,7 @@ func (l *lane) take(least int) []*kgo.Record {
 	records := l.mu.records[:n:n]
 	l.mu.records = l.mu.records[n:]
 	l.mu.bytes -= bytesOf(records)
-	if l.mu.paused && len(l.mu.records) <= l.capacity()/2 && l.mu.bytes <= mostWaitingBytes/2 {
+	if l.mu.paused && !l.exceeds(2) {
 		l.mu.paused = false
 		l.reader.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
 	}
@@ -173,7 +185,7 @@ func (l *lane) finish(m *Message, r *kgo.Record, attempted time.Time) bool {
 	}
 }
 
-// attempt calls the handler once. It returns false if the lane ends before the handler can start.
+// attempt calls the handler once. It returns false if the lane ends before the handler can start, or is lost meanwhile.
 func (l *lane) attempt(batch []*Message) bool {
 	select {
 	case l.reader.slots <- struct{}{}:
@@ -181,7 +193,7 @@ func (l *lane) attempt(batch []*Message) bool {
 		return false
 	}
 	defer func() { <-l.reader.slots }()
-	if l.ctx.Err() != nil {
+	if !l.reader.awaitMembership(l.ctx) || l.ctx.Err() != nil {
 		return false
 	}
 	for _, m := range batch {
@@ -196,7 +208,7 @@ func (l *lane) attempt(batch []*Message) bool {
 		l.reader.handler(l.handling, batch)
 	}()
 	<-over
-	return true
+	return !errors.Is(context.Cause(l.handling), ErrLost) // the partition's offsets are no longer this member's to commit
 }
 
 func (l *lane) owner() *Client { return l.reader.client }

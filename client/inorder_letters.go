@@ -19,6 +19,13 @@ import (
 // maxLetterBytes is the largest dead letter that the client sends, before compression.
 const maxLetterBytes = 64 << 20
 
+const (
+	// letterGrace is how long a shutdown or a rebalance waits for a dead letter. A rebalance pauses the other partitions too.
+	letterGrace = 3 * time.Second
+	// slowLetter is when a wait is logged, because franz-go retries most failures in silence.
+	slowLetter = 10 * time.Second
+)
+
 // deadLetter copies a rejected record to the dead-letter topic. It returns false if the copy may not be stored, so
 // that the record's offset must not be committed.
 func (l *lane) deadLetter(in *incoming, r *kgo.Record, reason string) bool {
@@ -26,10 +33,13 @@ func (l *lane) deadLetter(in *incoming, r *kgo.Record, reason string) bool {
 	if topic == "" {
 		return true
 	}
-	// A shutdown or a rebalance waits for the copy, but not for a whole outage.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	defer context.AfterFunc(l.ctx, func() { time.AfterFunc(closeWithin, cancel) })()
+	defer context.AfterFunc(l.ctx, func() { time.AfterFunc(letterGrace, cancel) })()
+	slow := time.AfterFunc(slowLetter, func() {
+		l.owner().log.Warn("a dead letter is not confirmed yet; its partition waits", "topic", r.Topic, "partition", r.Partition, "dead_letter_topic", topic)
+	})
+	defer slow.Stop()
 
 	origin := l.originHeaders(r, in.attempt(), reason)
 	own := slices.DeleteFunc(slices.Clone(r.Headers), func(h Header) bool { return h.Key == "" || strings.HasPrefix(h.Key, queuewire.DeadPrefix) })
@@ -65,8 +75,12 @@ func (l *lane) deadLetter(in *incoming, r *kgo.Record, reason string) bool {
 // writeLetter sends a record in a batch of its own. The client's publisher would batch it with others, and a broker
 // refuses a batch as a whole.
 func (r *reader) writeLetter(ctx context.Context, letter kgo.Record) error {
-	r.letters.Lock()
-	defer r.letters.Unlock()
+	select {
+	case r.letters <- struct{}{}:
+		defer func() { <-r.letters }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	result := make(chan error, 1)
 	r.kafka.Produce(ctx, &letter, func(_ *kgo.Record, err error) { result <- err })
 	select {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -198,4 +199,76 @@ func TestSnoozeHoldsUpItsPartition(t *testing.T) {
 		}, client.Options{Group: "readers"})
 	})
 	handled.await(t, 2)
+}
+
+func TestHandlerThatOutlastsARebalanceIsTold(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c, open := gatedClient(t, b, kgo.HeartbeatInterval(50*time.Millisecond), kgo.RebalanceTimeout(1200*time.Millisecond), kgo.Balancers(kgo.RangeBalancer()))
+	open()
+	publish(t, c, "events", "slow", "next")
+	seen := newTally()
+	var calls atomic.Int32
+	cause := make(chan error, 1)
+	read := func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", func(ctx context.Context, m *client.Message) error {
+			if calls.Add(1) > 1 {
+				return seen.handler(ctx, m)
+			}
+			<-ctx.Done()
+			cause <- context.Cause(ctx)
+			return nil
+		}, client.Options{Group: "readers"})
+	}
+	work(t, read)
+	eventually(t, "the handler starts", func() bool { return calls.Load() > 0 })
+	work(t, read)
+	seen.await(t, 2) // the message that was lost is not committed
+	if err := <-cause; !errors.Is(err, client.ErrLost) {
+		t.Errorf("the handler's context ended with: %v", err)
+	}
+}
+
+// silentConn loses all that is written while cut is set.
+type silentConn struct {
+	net.Conn
+	cut *atomic.Bool
+}
+
+func (c silentConn) Write(b []byte) (int, error) {
+	if c.cut.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+func TestMemberThatIsCutOffStopsHandling(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	var cut atomic.Bool
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return silentConn{conn, &cut}, err
+	}
+	c, log := loggingClient(t, []string{b.Addr()}, kgo.Dialer(dial), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(200*time.Millisecond),
+		kgo.RequestTimeoutOverhead(2*time.Second))
+	defer c.Close()
+	const count = 1000
+	publish(t, c, "events", numbered(count)...)
+	seen := newTally()
+	stop := work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", func(ctx context.Context, m *client.Message) error {
+			if m.Offset == 0 && log.count("this member waits") == 0 {
+				cut.Store(true)
+			}
+			if cut.Load() {
+				<-time.After(50 * time.Millisecond)
+			}
+			return seen.handler(ctx, m)
+		}, client.Options{Group: "readers"})
+	})
+	eventually(t, "the member waits", func() bool { return log.count("this member waits") > 0 })
+	cut.Store(false)
+	seen.await(t, count)
+	stop()
 }

@@ -47,7 +47,7 @@ func testSources(t *testing.T) string {
 	t.Helper()
 	var all strings.Builder
 	err := filepath.WalkDir(repository, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Name() == "interop" {
+		if err == nil && d.IsDir() && filepath.Base(filepath.Dir(path)) == "interop" { // these hold installed clients
 			return fs.SkipDir
 		}
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, "_test.go") {

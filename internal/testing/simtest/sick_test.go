@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -301,6 +302,36 @@ func (c amqpCluster) wantPublish(node int32, topic string) {
 	}
 }
 
+// servesKafka reports whether a node responds to a client other than the command line.
+func (c amqpCluster) servesKafka(node int32) bool {
+	c.t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Address(node)), kgo.Dialer(c.ClientHost(1).Dialer()))
+	c.must(err)
+	defer client.Close()
+	_, err = client.SeedBrokers()[0].Request(c.t.Context(), kmsg.NewPtrDescribeClusterRequest())
+	return err == nil
+}
+
+func TestSickNodePassesRequestsBackToNginx(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.Node(3).disk.Hang()
+		c.pass(sickAfter)
+		client := c.NewHTTPClient(2)
+		defer client.Close()
+		for asks, want := range map[string]string{"": "", "1": "@fanfold_retry"} {
+			req, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, fmt.Sprintf("http://%s:%d/v1/queues", c.Node(3).host.IP(), HTTPPort), nil)
+			c.must(err)
+			req.Header.Set("Fanfold-Nginx-Retry", asks)
+			resp, err := client.transport.RoundTrip(req)
+			c.must(err)
+			c.must(resp.Body.Close())
+			if got := resp.Header.Get("X-Accel-Redirect"); got != want || resp.StatusCode != http.StatusServiceUnavailable {
+				c.t.Errorf("with the header %q: status %d, redirected to %q", asks, resp.StatusCode, got)
+			}
+		}
+	})
+}
+
 // Without current metadata, the node would confirm writes to a topic that was deleted meanwhile.
 func TestSickNodeWithdrawsAlthoughAPartitionNeedsIt(t *testing.T) {
 	withHealthyCluster(t, func(c amqpCluster) {
@@ -313,6 +344,9 @@ func TestSickNodeWithdrawsAlthoughAPartitionNeedsIt(t *testing.T) {
 			c.t.Errorf("the node has not withdrawn, or is not among the problems %v", c.status(1).Problems)
 		}
 		c.wantPublish(1, "jobs")
+		if c.servesKafka(3) || !c.servesKafka(1) {
+			c.t.Error("a Kafka client is served by the withdrawn node, or not by another")
+		}
 		for i := range 12 { // enough that each coordinator is needed
 			if status := c.callHTTP(2, http.MethodPut, fmt.Sprint("/v1/queues/q", i), "{}"); status != http.StatusCreated {
 				c.t.Errorf("declaring queue %d: %d", i, status)

@@ -35,7 +35,7 @@ func (c *conn) startSaslAuthenticate(k *call, f *wire.Buffer, body []byte) error
 		refusal := protocol.Errorf(kerr.SaslAuthenticationFailed, "Authentication failed: wrong user or password, or not what %s expects", c.login.mechanism)
 		if why := c.srv.health.MetadataOutage(); why != nil { // clients do not retry a refused login
 			c.askElsewhere()
-			refusal = protocol.Errorf(kerr.SaslAuthenticationFailed, "Authentication failed: wrong user or password, or this node does not know them yet, because %v; ask another node", why)
+			refusal = protocol.Errorf(kerr.BrokerNotAvailable, "wrong user or password, or this node does not know them yet, because %v; ask another node", why)
 		}
 		if failed.tooMany {
 			refusal = protocol.Errorf(kerr.SaslAuthenticationFailed, "Authentication failed: %v", errTooManyGuesses)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -250,6 +251,9 @@ func (c *Client) unreachable(pinging context.Context, err error) error {
 	}
 	if refused := c.options.Security.loginError(addresses, err); refused != nil {
 		return refused
+	}
+	if errors.Is(err, kerr.BrokerNotAvailable) { // a node without current metadata has refused the login
+		return &OutageError{fmt.Errorf("%s: %w", addresses, err)}
 	}
 	cause := ""
 	if dialErr != nil {

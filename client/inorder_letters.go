@@ -58,7 +58,7 @@ func (l *lane) deadLetter(in *incoming, r *kgo.Record, reason string) bool {
 			letter = kgo.Record{Topic: topic, Headers: append(origin, noCopy)}
 		case ctx.Err() != nil:
 			return false
-		case passes(err):
+		case passes(err), errors.Is(err, context.Canceled): // franz-go fails the records behind one that another lane has given up
 			l.owner().log.Warn("a dead letter cannot be written yet; its partition waits", "topic", r.Topic, "partition", r.Partition, "dead_letter_topic", topic, "cause", err)
 			if !wait.For(l.ctx, retries.Pause(try)) {
 				return false

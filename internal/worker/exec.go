@@ -64,9 +64,12 @@ func runJob(ctx context.Context, g *guard, command string, job *client.Message, 
 	return err
 }
 
-// wholeInput returns a file with a job's value. A pipe would still be empty when the command starts, and if the worker
-// died at that moment, the command would take the empty input for the job.
+// wholeInput returns an input that has all of a job's value before the command starts. Otherwise, if the worker died,
+// the command would take an empty or partial input for the job. It prefers a pipe, which some commands test for.
 func wholeInput(value []byte) (input *os.File, closeInput func(), err error) {
+	if pipe := filledPipe(value); pipe != nil {
+		return pipe, func() { _ = pipe.Close() }, nil // nothing is lost
+	}
 	input, closeInput, err = anonymousFile()
 	if err != nil {
 		return nil, nil, err

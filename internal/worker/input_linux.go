@@ -15,3 +15,23 @@ func anonymousFile() (f *os.File, closeFile func(), err error) {
 	f = os.NewFile(uintptr(fd), "job")
 	return f, func() { _ = f.Close() }, nil // nothing is lost
 }
+
+// filledPipe returns a pipe that already holds all of a value, or nil if the system allows none that large.
+func filledPipe(value []byte) *os.File {
+	var ends [2]int
+	if unix.Pipe2(ends[:], unix.O_CLOEXEC) != nil {
+		return nil
+	}
+	reader := os.NewFile(uintptr(ends[0]), "job")
+	writer := os.NewFile(uintptr(ends[1]), "job")
+	defer writer.Close()
+	_, err := unix.FcntlInt(uintptr(ends[1]), unix.F_SETPIPE_SZ, len(value))
+	if err == nil {
+		_, err = writer.Write(value)
+	}
+	if err != nil {
+		_ = reader.Close() // nothing is lost
+		return nil
+	}
+	return reader
+}

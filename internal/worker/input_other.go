@@ -18,3 +18,6 @@ func anonymousFile() (f *os.File, closeFile func(), err error) {
 		}
 	}, nil
 }
+
+// filledPipe returns nil, because the capacity of a pipe cannot be chosen here.
+func filledPipe([]byte) *os.File { return nil }

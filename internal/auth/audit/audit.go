@@ -159,9 +159,10 @@ func (l *Log) Write(e Entry) {
 func (l *Log) submit(e Entry) (written <-chan struct{}, full bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e.Time = time.Now().UTC()
+	now := time.Now()
+	e.Time = now.UTC()
 	full = len(l.mu.queue) >= maxQueued
-	if e.Event != Change && (full || !l.admit(e.Time)) {
+	if e.Event != Change && (full || !l.admit(now)) {
 		l.mu.omitted++
 		return nil, full
 	}

@@ -31,7 +31,7 @@ var systemClockReaders = map[string]string{
 	"broker newSessionCache":              "it only measures durations",
 	"broker newTelemetry":                 "it only measures durations",
 	"broker timeOf":                       "another program's node has no other clock",
-	"internal/auth/audit Write":           "logs show the machine's time, like its other logs",
+	"internal/auth/audit submit":          "logs show the machine's time, like its other logs",
 	"internal/gateway countConnection":    "it only limits a warning to one a second",
 	"internal/gateway/declare checkThing": "it runs before the node starts",
 	"internal/node Open":                  "the default for timeouts and for ordering the processes of one node",

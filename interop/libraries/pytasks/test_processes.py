@@ -34,6 +34,18 @@ def crash():
     os.kill(os.getpid(), signal.SIGKILL)
 
 @tasks.task(queue="q")
+def crash_container():
+    note("crash")
+    time.sleep(1)  # so that its neighbour has started
+    os.kill(os.getppid(), signal.SIGKILL)
+    wait_for("never")
+
+@tasks.task(queue="q")
+def neighbour():
+    time.sleep(4)
+    note("neighbour")
+
+@tasks.task(queue="q")
 def leave():
     note("leave")
     sys.exit(0)
@@ -343,6 +355,22 @@ class Crashing(Processes):
         self.assertEqual([event["pid"] for event in self.events("hold") + self.events("held")], [holding["pid"]] * 2)
         self.stop(worker)
 
+    def test_suspects_take_turns_if_a_crash_ends_the_whole_worker(self):
+        self.client.declare("q", max_deliveries=3, visibility=2, backoff=0.01, partitions=1)
+        healthy = self.enqueue("neighbour")
+        crashing = self.enqueue("crash_container")
+        workers = [self.worker("--concurrency 2")]
+
+        def has_ended(job):
+            if workers[-1].poll() is not None:
+                workers.append(self.worker("--concurrency 2"))
+            return self.client.job(job).state in ("finished", "dead")
+
+        for count in (2, 3, 4):
+            self.soon(lambda count=count: has_ended(crashing) or len(workers) > count)
+        self.soon(lambda: has_ended(healthy))
+        self.assertEqual(self.client.job(healthy).state, "finished")
+
     def test_a_long_suspect_pauses_no_other_job_and_survives_a_shutdown(self):
         self.client.declare("q", visibility=2, backoff=0.01)
         self.enqueue("hold")
@@ -389,6 +417,21 @@ class Retiring(Processes):
         self.broker.await_success("q")
         self.stop(worker)
         self.assertNotIn("replacing", self.log())
+
+    def test_routine_replacement_interrupts_no_job(self):
+        self.worker("--max-tasks-per-child 1 --freeze-timeout 2s")
+        for count in (1, 2, 3):
+            self.enqueue("hold", "other")
+            self.events("hold", count)
+            self.enqueue("quick")
+            self.await_log("has started", count + 1)
+        self.await_log("still waits for these jobs", 3)
+        for count in (4, 5):
+            self.enqueue("quick")
+            self.await_log("has started", count + 1)
+        self.write("gate")
+        self.events("held", 3)
+        self.assertNotIn("is interrupted", self.log())
 
     def test_a_job_that_overruns_and_finishes_counts(self):
         self.client.declare("q", max_running_time=1)

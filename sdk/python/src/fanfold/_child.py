@@ -91,7 +91,13 @@ class WorkerProcess:
 
     def after_call(self) -> None:
         self._jobs_done += 1
-        if self._jobs_done >= self._options.max_tasks_per_child and not (self._is_crowded and self._calls()):
+        self._retire_if_used_up()
+
+    def _retire_if_used_up(self) -> None:
+        """Each queue gets a turn first, or the quickest one would starve the others."""
+        is_used_up = self._jobs_done >= self._options.max_tasks_per_child and self._state is State.WORKING
+        all_had_turn = is_used_up and all(worker.has_taken or worker.failure for worker in self._workers)
+        if all_had_turn and not (self._is_crowded and self._calls()):
             self._retire(None)
 
     def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[bool]:
@@ -158,6 +164,7 @@ class WorkerProcess:
             self._obey()
             if self._state is State.WORKING and (problem := self._problem()):
                 self._retire(problem)
+            self._retire_if_used_up()
             self._visibility = max((call.leases[0].visibility for call in self._calls()), default=0)
             self._report()
             await self._wind_down()
@@ -198,5 +205,6 @@ class WorkerProcess:
             self._report(State.FINISHED)
             os._exit(1)
         if not any(worker.has_unconfirmed_results() for worker in participants):
+            self._report(State.FINISHED)  # so that no other child is interrupted to make room
             for worker in self._workers:
                 worker.stop()

@@ -57,6 +57,12 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
         help="replace a process after it has finished this many jobs (default: no limit)",
     )
     add(
+        "--max-isolated",
+        type=partial(_count, 1000),
+        metavar="N",
+        help="how many extra processes may run jobs that are suspected of crashes (default: --processes plus 2)",
+    )
+    add(
         "--grace",
         type=partial(_quantity, SECONDS, 0, "a duration such as 30s or 5m"),
         metavar="TIME",
@@ -92,7 +98,7 @@ def run_worker(options: argparse.Namespace, load: Callable[[], Work]) -> int:
     descriptors = os.environ.pop(PARENT_SOCKET, None)
     if descriptors is None:
         _log_unless_configured()
-        return Supervisor(options.processes, options.grace, options.freeze_timeout).run()
+        return Supervisor(options.processes, options.max_isolated, options.grace, options.freeze_timeout).run()
     process = WorkerProcess(options, *map(int, descriptors.split()))
     work = load()
     _log_unless_configured()

@@ -2,6 +2,7 @@
 
 The sender gives one end of a socket to the parent, which starts a process with it. The sender keeps extending the
 lease until that process is ready, and writes the job only then. If either side gives up, it closes the socket.
+A task that forks keeps the sender's end open, so messages end with a newline, and the receiver has a deadline.
 """
 
 import asyncio
@@ -12,9 +13,12 @@ from contextlib import closing, suppress
 
 from ._background import spawn, until
 from ._leases import Lease
+from ._supervisor import SOLITUDE, UNRESPONSIVE_AFTER
 from ._worker import Worker
 
 SUBSCRIBES_WITHIN = 60.0  # a new version of the application may no longer have the job's queue
+FIRST_WAIT = 10.0  # the isolation wait, in seconds, of a job that has not lost a worker since it became a suspect
+MAX_JOB_BYTES = 1 << 30
 
 
 async def send_job(
@@ -24,7 +28,8 @@ async def send_job(
     with suppress(OSError):
         ours, theirs = socket.socketpair()
         with ours, theirs:
-            ours.sendall(f"{topic}\n".encode())
+            wait = lease.taken["isolation_wait_ms"] / 1000
+            ours.sendall(SOLITUDE.pack(wait if wait > FIRST_WAIT else 0) + f"{topic}\n".encode())
             ours.setblocking(False)
             socket.send_fds(parent, [report], [theirs.fileno()])
             theirs.close()
@@ -34,7 +39,7 @@ async def send_job(
             ready.cancel()
             await asyncio.wait([ready])
             if not ready.cancelled() and ready.result() and not cancelled():
-                await loop.sock_sendall(ours, json.dumps([lease.taken, lease.result is not None]).encode())
+                await loop.sock_sendall(ours, json.dumps([lease.taken, lease.result is not None]).encode() + b"\n")
                 return True
     return False
 
@@ -42,10 +47,11 @@ async def send_job(
 async def receive_job(sender: socket.socket, workers: list[Worker]) -> None:
     """Returns when the job's handler has ended or hangs."""
     sender.set_inheritable(False)
-    reader, writer = await asyncio.open_connection(sock=sender)
-    with closing(writer), suppress(OSError, json.JSONDecodeError):  # the sender has given up, or has died
+    reader, writer = await asyncio.open_connection(sock=sender, limit=MAX_JOB_BYTES)
+    # The sender may have given up, died or frozen.
+    with closing(writer), suppress(OSError, json.JSONDecodeError, asyncio.TimeoutError):
         topic = (await reader.readline()).decode().strip()
         await until(lambda: any(worker.topic == topic for worker in workers), SUBSCRIBES_WITHIN)
         for worker in [worker for worker in workers if worker.topic == topic]:
             writer.write(b"!")
-            await worker.adopt(*json.loads(await reader.read()))
+            await worker.adopt(*json.loads(await asyncio.wait_for(reader.readline(), UNRESPONSIVE_AFTER)))

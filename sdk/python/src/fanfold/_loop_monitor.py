@@ -9,7 +9,7 @@ from typing import Any
 
 from ._clock import monotonic
 from ._leases import Lease
-from ._signals import signalled
+from ._signals import is_from_signal
 from ._supervisor import TICK
 from ._tasks import running_job
 from ._wire import T
@@ -38,8 +38,8 @@ class LoopMonitor(ThreadPoolExecutor):
         while not main.done():
             try:
                 loop.run_until_complete(main)
-            except SystemExit:  # the handler that awaits the task gets it too
-                if signalled():  # the application's own signal handler wants to exit
+            except SystemExit as error:  # the handler that awaits the task gets it too
+                if is_from_signal(error):
                     raise
         main.result()
 

@@ -3,6 +3,7 @@
 import os
 import signal
 import threading
+import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
@@ -20,6 +21,13 @@ _received_at: float | None = None
 def signalled() -> bool:
     """Stays true, so that a worker that starts after the signal does not keep the process alive."""
     return _received_at is not None
+
+
+def is_from_signal(error: BaseException) -> bool:
+    """Whether the application's own signal handler has raised the error, as opposed to the code that it interrupted."""
+    handlers = [_receive, *map(signal.getsignal, (signal.SIGINT, signal.SIGTERM))]
+    codes = [getattr(handler, "__code__", None) for handler in handlers]
+    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 def _restore() -> None:

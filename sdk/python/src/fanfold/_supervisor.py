@@ -26,6 +26,7 @@ from ._signals import ECHO
 PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptors
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
 REPORT = struct.Struct("If")  # a child's state, and the longest visibility timeout of its running jobs or 0
+SOLITUDE = struct.Struct("f")  # starts a suspect's socket: for how long it should run without other suspects
 TICK = 0.1
 UNRESPONSIVE_AFTER = 10.0  # a child is in trouble once it is frozen, or its event loop is blocked, for this long
 SUSPECT_WAITS = 10.0  # how long a suspect waits for room, before it goes back so that other workers can take it
@@ -66,10 +67,11 @@ def _kill_group_on_close(reader: int, group: int) -> None:
 
 
 class Child:
-    def __init__(self, worker_id: str, handover: list[int]) -> None:
+    def __init__(self, worker_id: str, handover: list[int], solitude: float) -> None:
         """`handover` has the socket on which the child receives its only job, or is empty."""
         self.state = State.STARTING
         self.is_isolated = bool(handover)
+        self.solitude = solitude
         # Times are counted in ticks, so that the time in which the parent is suspended is left out.
         self.age = 0.0
         self.silent_for = 0.0
@@ -147,15 +149,17 @@ class Child:
 
 
 class Supervisor:
-    def __init__(self, processes: int, grace: float | None, freeze_timeout: float) -> None:
+    def __init__(self, processes: int, isolated: int | None, grace: float | None, freeze_timeout: float) -> None:
         self._processes = processes
-        self._spare = processes + 2  # the limit on retiring children, and that on children with a suspect
+        self._spare = processes + 2  # the limit on retiring children
+        self._max_isolated = isolated or self._spare
         self._grace = grace
         self._freeze_timeout = freeze_timeout
         # With one id, the children count as one worker in the scaling advice.
         self._worker_id = os.environ.get("FANFOLD_WORKER_ID") or secrets.token_hex(16)
         self._children: list[Child] = []
-        self._suspects: dict[int, float] = {}  # the sockets of suspects that wait for a child, and since when
+        self._suspects: dict[int, tuple[float, float]] = {}  # by socket: since when each waits, and its solitude
+        self._survives_suspects = False  # a suspect has ended its own child, and not the whole container
         self._signals: list[int] = []  # the loop handles them, so that none arrives while a child is half started
         self._start_time: float | None = None  # the duration of the slowest successful start
         self._warn_at = math.inf
@@ -196,7 +200,9 @@ class Supervisor:
         while child.signals and child.state > State.STARTING:
             child.process.send_signal(child.signals.pop(0))
         while child.suspects:
-            self._suspects[child.suspects.pop(0)] = monotonic()
+            suspect = child.suspects.pop(0)
+            self._suspects[suspect] = (monotonic(), SOLITUDE.unpack(os.read(suspect, SOLITUDE.size))[0])
+        self._survives_suspects |= child.is_isolated and (bool(status) or child.silent_for > UNRESPONSIVE_AFTER)
         if status is not None:
             self._children.remove(child)
             self._exited(child, status)
@@ -225,23 +231,27 @@ class Supervisor:
         """A retiring child is replaced at once, because its jobs may be long."""
         pool = [child for child in self._children if not child.is_isolated]
         retiring = [child for child in pool if child.state in (State.RETIRING, State.FINISHED)]
-        for child in pool:
-            child.order(Order.CROWDED if len(retiring) >= self._spare else Order.UNCROWDED)
+        for child in pool:  # all working children may decide to retire at the same moment
+            child.order(Order.CROWDED if len(retiring) + self._processes > self._spare else Order.UNCROWDED)
         missing = self._processes - len(pool) + len(retiring)
         room = self._processes + self._spare - len(pool)
         for _ in range(min(missing, room) if monotonic() > self._start_at else 0):
             self._start([])
         if missing > room and not self._kill_frozen(retiring) and all(c.state is State.RETIRING for c in retiring):
-            oldest = max(retiring, key=lambda child: child.retiring_for)
-            if oldest.retiring_for > self._freeze_timeout and oldest.order(Order.INTERRUPT):
+            newest, *_, oldest = sorted(retiring, key=lambda child: child.retiring_for)
+            may_exit = newest.retiring_for < EXIT_WITHIN  # it may have no job left to wait for
+            if not may_exit and oldest.retiring_for > self._freeze_timeout and oldest.order(Order.INTERRUPT):
                 log.warning("worker process %d is interrupted, because too many are retiring", oldest.process.pid)
 
     def _isolate_suspects(self) -> None:
-        for suspect, since in list(self._suspects.items()):
+        """Suspects take turns if a crash may end them all, because it would count as an attempt of each."""
+        for suspect, (since, solitude) in list(self._suspects.items()):
             pool = [child for child in self._children if child.is_isolated]
-            if len(pool) < self._spare:
-                self._start([suspect])
-            elif self._kill_frozen(pool) or monotonic() < since + SUSPECT_WAITS:
+            is_full = len(pool) >= self._max_isolated
+            has_turn = self._survives_suspects or all(child.age >= max(child.solitude, solitude) for child in pool)
+            if has_turn and not is_full and monotonic() > self._start_at:
+                self._start([suspect], solitude)
+            elif (is_full and self._kill_frozen(pool)) or monotonic() < since + SUSPECT_WAITS:
                 continue
             del self._suspects[suspect]
             os.close(suspect)
@@ -256,9 +266,9 @@ class Supervisor:
             min(frozen, key=lambda child: child.silent_for).kill("is frozen, and another process needs its place")
         return bool(frozen)
 
-    def _start(self, handover: list[int]) -> None:
+    def _start(self, handover: list[int], solitude: float = 0) -> None:
         try:
-            self._children.append(Child(self._worker_id, handover))
+            self._children.append(Child(self._worker_id, handover, solitude))
         except OSError as error:
             if not self._children:
                 raise

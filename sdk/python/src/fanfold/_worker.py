@@ -18,7 +18,7 @@ from ._leases import FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases, 
 from ._log import log
 from ._middleware import is_async
 from ._options import Decode, Flag, Middleware
-from ._signals import signalled
+from ._signals import is_from_signal, signalled
 from ._takes import OPEN_TAKE, Takes
 from ._transport import Transport, backoff
 from ._wire import MAX_BATCH, Duration, FanfoldError, Json, chunks, queue_path, seconds, text_of
@@ -117,6 +117,7 @@ class Worker:
         self.in_main_thread = threading.current_thread() is threading.main_thread()
         self.marked_ended_at = -math.inf
         self.paused = False  # its process is being replaced, so it starts no jobs
+        self.has_taken = False  # its first take has ended
         self.topic = topic
         self._transport = transport
         self._group = group or topic
@@ -193,7 +194,7 @@ class Worker:
         try:
             await self._tick_until(self._must_stop, math.inf)
             self._leases.announce_shutdown()
-            if not self.failure:
+            if not self.failure and (signalled() or not self.paused):
                 log.warning("the worker of %s is shutting down; running jobs: %d", self.topic, len(self._runs))
             await self._tick_until(lambda: self._all_stopped() or not self._grace, self._grace)
             self._stop_handlers(reason)
@@ -281,6 +282,7 @@ class Worker:
             per_call = 1 if self._singles_given_back else self._batch_size
             leases = await self._takes.take(min(free * per_call, MAX_BATCH), idle)
             if leases is None:
+                self.has_taken = True
                 await backoff(failures)
                 failures += 1
                 continue
@@ -288,6 +290,7 @@ class Worker:
             idle = not leases
             self._singles_given_back = 0 if idle else max(self._singles_given_back - len(leases), 0)
             await self._start(leases)
+            self.has_taken = True
             if self._last_attempt_given_back:
                 await self._wait_for_last_attempt()
             if self._leases.has_failure_backlog():
@@ -525,7 +528,7 @@ class Worker:
             self._ended(call)
 
     def _ended(self, call: Call) -> None:
-        if self._runs_tasks and isinstance(call.fatal, SystemExit) and not signalled():
+        if self._runs_tasks and isinstance(call.fatal, SystemExit) and not is_from_signal(call.fatal):
             call.fatal = None  # the task has failed like any other, and the other jobs continue
         # A job that itself ends the worker has failed, or it would end one worker after another without a limit.
         causes_shutdown = call.fatal is not None and not self._must_stop()

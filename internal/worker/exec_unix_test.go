@@ -5,6 +5,7 @@ package worker
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -19,10 +20,18 @@ func TestCommandHasItsWholeInputWhenItStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer g.close()
-	job := &client.Message{Value: bytes.Repeat([]byte("x"), 1<<20)}
-	var out strings.Builder
-	err = runJob(t.Context(), g, `test -f /dev/stdin && ls "$TMPDIR" && wc -c`, job, nil, &out, &out)
-	if got := strings.TrimSpace(out.String()); err != nil || got != fmt.Sprint(len(job.Value)) {
-		t.Errorf("the command printed %q, and ended with %v", got, err)
+	kinds := map[int]string{8 << 20: "-f"}
+	if runtime.GOOS == "linux" {
+		kinds[0] = "-p"
+		kinds[100_000] = "-p"
+	}
+	for size, kind := range kinds {
+		job := &client.Message{Value: bytes.Repeat([]byte("x"), size)}
+		var out strings.Builder
+		command := fmt.Sprintf(`test %s /dev/stdin && ls "$TMPDIR" && wc -c`, kind)
+		err = runJob(t.Context(), g, command, job, nil, &out, &out)
+		if got := strings.TrimSpace(out.String()); err != nil || got != fmt.Sprint(size) {
+			t.Errorf("with %d bytes, the command printed %q, and ended with %v", size, got, err)
+		}
 	}
 }

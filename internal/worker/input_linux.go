@@ -16,10 +16,13 @@ func anonymousFile() (f *os.File, closeFile func(), err error) {
 	return f, func() { _ = f.Close() }, nil // nothing is lost
 }
 
+// maxPipeBytes is the largest pipe that Linux allows an unprivileged user by default.
+const maxPipeBytes = 1 << 20
+
 // filledPipe returns a pipe that already holds all of a value, or nil if the system allows none that large.
 func filledPipe(value []byte) *os.File {
 	var ends [2]int
-	if unix.Pipe2(ends[:], unix.O_CLOEXEC) != nil {
+	if len(value) > maxPipeBytes || unix.Pipe2(ends[:], unix.O_CLOEXEC) != nil {
 		return nil
 	}
 	reader := os.NewFile(uintptr(ends[0]), "job")

@@ -20,10 +20,10 @@ from ._isolation import CONFIRM_WITHIN, participants
 from ._leases import Lease
 from ._log import log
 from ._loop_monitor import LoopMonitor
-from ._signals import on_signals
+from ._signals import on_signals, signalled
 from ._supervisor import REPORT, TICK, UNRESPONSIVE_AFTER, WARN_EVERY, Order, State
 from ._wire import FanfoldError, text_of
-from ._worker import HANGS_AFTER, Worker, hangs, observer
+from ._worker import HANGS_AFTER, Handover, Worker, hangs, observer
 
 BLOCKED_AFTER = 1.0  # the application's loop counts as blocked if one task has occupied it for this long
 
@@ -100,7 +100,7 @@ class WorkerProcess:
         if all_had_turn and not (self._is_crowded and self._calls()):
             self._retire(None)
 
-    def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[bool]:
+    def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[Handover]:
         sending = spawn(send_job(self._parent, REPORT.pack(self._state, self._visibility), topic, lease, cancelled))
         self._handovers.add(sending)
         sending.add_done_callback(self._handovers.discard)
@@ -165,6 +165,8 @@ class WorkerProcess:
             if self._state is State.WORKING and (problem := self._problem()):
                 self._retire(problem)
             self._retire_if_used_up()
+            if signalled():  # if only this process has got the signal, it needs a replacement
+                self._state = max(self._state, State.RETIRING)
             self._visibility = max((call.leases[0].visibility for call in self._calls()), default=0)
             self._report()
             await self._wind_down()

@@ -13,8 +13,8 @@ from contextlib import closing, suppress
 
 from ._background import spawn, until
 from ._leases import Lease
-from ._supervisor import SOLITUDE, UNRESPONSIVE_AFTER
-from ._worker import Worker
+from ._supervisor import NO_ROOM, SOLITUDE, UNRESPONSIVE_AFTER
+from ._worker import Handover, Worker
 
 SUBSCRIBES_WITHIN = 60.0  # a new version of the application may no longer have the job's queue
 FIRST_WAIT = 10.0  # the isolation wait, in seconds, of a job that has not lost a worker since it became a suspect
@@ -23,9 +23,9 @@ MAX_JOB_BYTES = 1 << 30
 
 async def send_job(
     parent: socket.socket, report: bytes, topic: str, lease: Lease, cancelled: Callable[[], bool]
-) -> bool:
-    """Returns whether another process has the job now. A descriptor can only travel with data, which is `report`."""
-    with suppress(OSError):
+) -> Handover:
+    """A descriptor can only travel with data, which is `report`."""
+    try:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             wait = lease.taken["isolation_wait_ms"] / 1000
@@ -38,10 +38,16 @@ async def send_job(
             await until(lambda: ready.done() or cancelled())
             ready.cancel()
             await asyncio.wait([ready])
-            if not ready.cancelled() and ready.result() and not cancelled():
-                await loop.sock_sendall(ours, json.dumps([lease.taken, lease.result is not None]).encode() + b"\n")
-                return True
-    return False
+            if ready.cancelled() or cancelled() or ready.result() == NO_ROOM:
+                return Handover.POSTPONED
+            if not ready.result():
+                return Handover.FAILED
+            await loop.sock_sendall(ours, json.dumps([lease.taken, lease.result is not None]).encode() + b"\n")
+            return Handover.DONE
+    except ConnectionResetError:  # the process has ended without reading the socket
+        return Handover.FAILED
+    except OSError:
+        return Handover.POSTPONED
 
 
 async def receive_job(sender: socket.socket, workers: list[Worker]) -> None:

@@ -27,6 +27,7 @@ PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a chil
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
 REPORT = struct.Struct("If")  # a child's state, and the longest visibility timeout of its running jobs or 0
 SOLITUDE = struct.Struct("f")  # starts a suspect's socket: for how long it should run without other suspects
+NO_ROOM = b"-"  # the parent's response on that socket if it starts no process
 TICK = 0.1
 UNRESPONSIVE_AFTER = 10.0  # a child is in trouble once it is frozen, or its event loop is blocked, for this long
 SUSPECT_WAITS = 10.0  # how long a suspect waits for room, before it goes back so that other workers can take it
@@ -253,6 +254,9 @@ class Supervisor:
                 self._start([suspect], solitude)
             elif (is_full and self._kill_frozen(pool)) or monotonic() < since + SUSPECT_WAITS:
                 continue
+            else:
+                with suppress(OSError):  # the sender has given up
+                    os.write(suspect, NO_ROOM)
             del self._suspects[suspect]
             os.close(suspect)
 

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Sequence
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
+from enum import Enum, auto
 from typing import Any, Protocol
 
 from . import _background
@@ -35,6 +36,14 @@ current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", defau
 runs_tasks = ContextVar("fanfold_runs_tasks", default=False)  # is set while a subscription for tasks is made
 
 
+class Handover(Enum):
+    """What has become of a marked job that was meant for a process of its own."""
+
+    DONE = auto()
+    POSTPONED = auto()  # there is no room for the process now
+    FAILED = auto()  # the process could not start
+
+
 class Observer(Protocol):
     """The supervised process in which a worker runs."""
 
@@ -47,7 +56,7 @@ class Observer(Protocol):
     def after_call(self) -> None:
         """Is called in the library's thread, before the worker takes another job."""
 
-    def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[bool]:
+    def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[Handover]:
         """Gives a marked job to a process of its own. The result says whether that process has it."""
 
 
@@ -448,9 +457,12 @@ class Worker:
         self._freed.set()
 
     def _hand_over(self, lease: Lease, process: Observer) -> None:
-        def handed_over(sending: asyncio.Future[bool]) -> None:
-            if sending.result():
+        def handed_over(sending: asyncio.Future[Handover]) -> None:
+            if sending.result() is Handover.DONE:
                 self._leases.held.discard(lease)
+            elif sending.result() is Handover.FAILED:  # the application may open a port when it is imported
+                log.warning("the process for job %s could not start, so this one pauses to run it alone", lease.name)
+                spawn(self._run_marked(lease, Turn(lease.taken["isolation_wait_ms"] / 1000)))
             else:
                 self._give_back([lease])
 

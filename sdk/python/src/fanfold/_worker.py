@@ -5,8 +5,8 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from contextvars import Context, ContextVar, copy_context
-from functools import partial
 from enum import Enum, auto
+from functools import partial
 from typing import Any, Protocol
 
 from . import _background

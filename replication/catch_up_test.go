@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
@@ -121,7 +123,13 @@ func farBehind(c *testCluster, mib int) (GroupID, *testReplica) {
 		}
 	}
 	rep.node.SetCatchupRates(20_000, 20_000)
+	awaitOutOfSync(c, rep, "3-1")
 	return id, rep
+}
+
+// awaitOutOfSync waits until the limit on copying applies to a replica that has stopped.
+func awaitOutOfSync(c *testCluster, leader *testReplica, id raft.ServerID) {
+	c.until(time.Minute, "out of sync", func() bool { return leader.group.isPaced(id, true) })
 }
 
 func TestReturningReplicaGainsOnFasterWriters(t *testing.T) {
@@ -130,8 +138,8 @@ func TestReturningReplicaGainsOnFasterWriters(t *testing.T) {
 		_, rep := farBehind(c, 24)
 		defer writeSteadily(c, rep, 1<<19, 500*time.Millisecond)()
 		c.start(3)
-		<-time.After(3 * rateWindow) // its first request was made while it was still in sync
-		const written = 1 << 20      // a second, which is 50 times the limit
+		<-time.After(3 * rateWindow)
+		const written = 1 << 20 // a second, which is 50 times the limit
 		got := follower(rep, 3).CatchUp
 		if got.Bytes < 8<<20 || got.Rate < written || got.Rate > 3*written/2 || got.Gain < written/8 || got.Gain > written/2 {
 			t.Errorf("it gets on with %+v", got)
@@ -286,6 +294,7 @@ func TestSmallCopiesAreThrottled(t *testing.T) {
 					rep.mustPut(size / 10)
 				}
 				rep.node.SetCatchupRates(rate, rate)
+				awaitOutOfSync(c, rep, "3-1")
 				began := time.Now()
 				if p := c.start(3); role == "new" {
 					c.open(p, c.groups[0])

@@ -133,7 +133,7 @@ var (
 	// ErrTooLong means that an Exact extension would make the lease last more than 12 hours.
 	ErrTooLong = protocol.Errorf(kerr.PolicyViolation, "a lease ends at most 12 hours after the job was taken")
 	// ErrRanTooLong and ErrCancelled say that the delivery is stopped (share.Stop).
-	ErrRanTooLong = errors.New(queuewire.RanTooLong + ", so this delivery has failed; stop working on it, and nack it unless you have already reported its result")
+	ErrRanTooLong = errors.New(queuewire.RanTooLong + ", so its lock cannot be extended; stop working on it and nack it, or ack it if its work is complete")
 	ErrCancelled  = errors.New(queuewire.WasCancelled + "; stop working on it, and nack it")
 	// ErrAllLocked means that a Thorough take got no jobs because a partition is at its lock limit.
 	ErrAllLocked = errors.New("workers have as many jobs as the queue allows (share.partition.max.record.locks)")

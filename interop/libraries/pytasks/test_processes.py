@@ -229,6 +229,17 @@ class Stopping(Processes):
         self.start(*container, sys.executable, "-m", "fanfold", "worker", "app:tasks", program="unshare")
         self.events("reaped")
 
+    def test_an_applications_own_exit_at_a_signal_spares_the_running_jobs(self):
+        self.write("app.py", APPLICATION + "\nsignal.signal(signal.SIGTERM, lambda *_: sys.exit(0))\n")
+        self.enqueue("hold", "other")
+        worker = self.worker()
+        self.events("hold")
+        worker.terminate()
+        self.await_log("running jobs: 1")
+        self.write("gate")
+        self.exits(worker, 0)
+        self.broker.await_success("other")
+
     def test_a_job_goes_back_after_the_grace_period(self):
         job = self.enqueue("hold", "other")
         worker = self.worker("--grace 0.1s")

@@ -18,6 +18,24 @@ from ._worker import HANGS_AFTER
 THREADS = min(32, (os.cpu_count() or 1) + 4)  # as in asyncio's own executor
 
 
+def _finish(main: asyncio.Task[None]) -> None:
+    while not main.done():
+        try:
+            main.get_loop().run_until_complete(main)
+        except SystemExit as error:  # the handler that awaits the task gets it too
+            if is_from_signal(error):
+                raise
+    main.result()
+
+
+async def _cancel_other_tasks() -> None:
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
+    await asyncio.get_running_loop().shutdown_asyncgens()
+
+
 class LoopMonitor(ThreadPoolExecutor):
     """It is also the loop's executor, which tells it of the calls of asyncio.to_thread and run_in_executor."""
 
@@ -34,14 +52,10 @@ class LoopMonitor(ThreadPoolExecutor):
         self._loop = loop = asyncio.new_event_loop()
         asyncio.set_event_loop(loop)
         loop.set_default_executor(self)
-        main = loop.create_task(work)
-        while not main.done():
-            try:
-                loop.run_until_complete(main)
-            except SystemExit as error:  # the handler that awaits the task gets it too
-                if is_from_signal(error):
-                    raise
-        main.result()
+        try:
+            _finish(loop.create_task(work))
+        finally:  # a cancelled subscription shuts down in order, and background tasks run their finally blocks
+            _finish(loop.create_task(_cancel_other_tasks()))
 
     def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         future = super().submit(function, *args, **kwargs)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -9,6 +10,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -154,7 +156,8 @@ func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops [
 		}
 		cmd, err := cluster.NewAlterTopicConfigs(image, t, cc.replace, ops, s.node.Configs())
 		if err == nil {
-			err = s.host.CheckTiering(t, image.With(cmd).TopicByID(t.ID).Configs)
+			after := image.With(cmd).TopicByID(t.ID).Configs
+			err = cmp.Or(s.host.CheckTiering(t, after), queue.CheckResultsTopicChange(image, t, after))
 		}
 		return orNone(cmd, err)
 	case kmsg.ConfigResourceTypeBroker:

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
@@ -40,6 +41,8 @@ func (f *shareFetchCall) confirm() {
 		it := &f.items[i]
 		switch id := it.raftGroup(); {
 		case len(it.taken.Deliveries) == 0:
+		case it.taken.StoresLocks:
+			f.keepIf(it, f.storeLocks(it))
 		case f.srv.node.LeadsAlone(id), f.srv.node.confirmedSince(id, f.call.began):
 			f.keepIf(it, true)
 		case it.leads != nil && time.Since(f.call.began) < raftextra.ConfirmationLasts:
@@ -51,6 +54,17 @@ func (f *shareFetchCall) confirm() {
 	for i, leads := range f.srv.host.ConfirmLeading(of) {
 		f.keepIf(asked[i], leads)
 	}
+}
+
+// storeLocksWithin bounds how long a response waits for the store of the queue's state.
+const storeLocksWithin = 5 * time.Second
+
+// storeLocks reports whether the locks of a partition's records are stored. That also confirms this node as the leader,
+// because the store refuses the write once another leader has loaded the state.
+func (f *shareFetchCall) storeLocks(it *shareItem) bool {
+	ctx, cancel := context.WithTimeout(f.srv.host.Context(), storeLocksWithin)
+	defer cancel()
+	return it.partition.StoreLease(ctx, f.key.member) == nil
 }
 
 // keepIf is confirm for one partition, of which it is known whether this node leads it.

@@ -31,9 +31,11 @@ type partition struct {
 		told     bool        // the session knows that there are some
 		apart    [][]answer  // each is sent by itself: it was refused together with others
 		extends  []*extension
-		handled  map[int64]handledJob // messages that are done here, but not for the broker
-		waits    map[*incoming][]chan error
-		reported time.Time // when watchRunning last had the broker asked about a message
+		// resultPending says that the broker cannot confirm acks now, because it cannot store their results.
+		resultPending bool
+		handled       map[int64]handledJob // messages that are done here, but not for the broker
+		waits         map[*incoming][]chan error
+		reported      time.Time // when watchRunning last had the broker asked about a message
 	}
 }
 
@@ -319,6 +321,11 @@ func (d *delivery) renew(out []answer, now time.Time, lock time.Duration) []answ
 func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad) (out []answer, next time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.mu.resultPending = p.mu.resultPending && len(p.mu.apart) > 0; p.mu.resultPending {
+		if out = p.renewals(nil, now, lock, load); len(out) > 0 { // they would fail together with the acks
+			return p.sorted(out), now
+		}
+	}
 	for len(p.mu.apart) > 0 && !load.full() && !load.renewalsFull() {
 		out, p.mu.apart = stillTrue(p.mu.apart[0]), p.mu.apart[1:]
 		if len(out) > 0 {
@@ -337,6 +344,17 @@ func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad)
 		return !load.full() || d.listed.Swap(1) == 1
 	})
 	p.mu.told = false
+	out = p.renewals(out, now, lock, load)
+	for _, d := range p.mu.open {
+		if next.IsZero() || d.renewAt.Before(next) {
+			next = d.renewAt
+		}
+	}
+	return p.sorted(out), next
+}
+
+// renewals appends the extensions that handlers have asked for, and those that are due. The caller holds mu.
+func (p *partition) renewals(out []answer, now time.Time, lock time.Duration, load *requestLoad) []answer {
 	for len(p.mu.extends) > 0 && !load.renewalsFull() {
 		out = p.mu.extends[0].answer(out, lock)
 		p.mu.extends[0] = nil
@@ -354,12 +372,7 @@ func (p *partition) gather(now time.Time, lock time.Duration, load *requestLoad)
 			}
 		}
 	}
-	for _, d := range p.mu.open {
-		if next.IsZero() || d.renewAt.Before(next) {
-			next = d.renewAt
-		}
-	}
-	return p.sorted(out), next
+	return out
 }
 
 // stillTrue leaves out extensions of locks whose messages were decided since, and answers
@@ -446,6 +459,7 @@ func (p *partition) answered(all []answer, sent time.Time, lock time.Duration, e
 		}
 	case !refused(err):
 		p.mu.apart = append(p.mu.apart, all) // it was not carried out, or nobody knows
+		p.mu.resultPending = queuewire.CauseOf(err) == queuewire.ResultPending
 	case len(all) > 1:
 		// One of them was wrong, and none counted.
 		half := len(all) / 2

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/client/fanfoldtest"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -148,4 +150,37 @@ func TestManyResultsAtOnce(t *testing.T) {
 			t.Fatalf("job %d has the result %+v, %v, after %d repeats", offset, r, err, seen.repeated())
 		}
 	}
+}
+
+func TestRenewalsDoNotWaitForResults(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		_, c := startCluster(t, "other", 1)
+		admin := kadm.NewClient(c.Kafka())
+		deleteResults := func() {
+			_, err := admin.DeleteTopic(t.Context(), "results.q")
+			must(t, err)
+		}
+		must(t, c.CreateQueue(t.Context(), "q", client.QueueOptions{Partitions: 1, KeepResults: time.Hour, Visibility: 6 * time.Second}))
+		deleteResults()
+		_, err := admin.CreateTopic(t.Context(), 1, 3, nil, "results.q") // it is not the queue's, so no result can be stored
+		must(t, err)
+		jobs := c.PublishJobs(t.Context(), client.Message{Topic: "q", Value: []byte("1m")}, client.Message{Topic: "q", Value: []byte("2s")})
+		ran := make(chan error, 10)
+		stop := work(t, func(ctx context.Context) error {
+			return c.Subscribe(ctx, "q", func(ctx context.Context, m *client.Message) error {
+				takes, _ := time.ParseDuration(string(m.Value))
+				wait.For(ctx, takes)
+				ran <- context.Cause(ctx)
+				return nil
+			}, client.Options{Concurrency: 2})
+		})
+		must(t, errors.Join(<-ran, <-ran))
+		deleteResults()
+		for _, job := range jobs {
+			if result, err := c.Jobs("").Wait(t.Context(), job.Ref); err != nil || result.Attempt != 1 {
+				t.Errorf("%s: %+v, %v", job.Ref, result, err)
+			}
+		}
+		stop()
+	})
 }

@@ -150,7 +150,10 @@ func (s *session) acknowledged(c *call, resp *kmsg.ShareAcknowledgeResponse) {
 // wait until the leader is known.
 func (s *session) answered(t told, c *call, err error) {
 	t.part.answered(t.answers, c.sent, s.lock, err)
-	if err != nil && !refused(err) {
+	switch {
+	case queuewire.CauseOf(err) == queuewire.ResultPending:
+		s.hurry()
+	case err != nil && !refused(err):
 		s.member.astray(t.part, s)
 	}
 }

@@ -98,6 +98,19 @@ func (r *DiskReserve) Renew() {
 // Short returns why no more records are to be accepted, an ENOSPC, or nil.
 func (r *DiskReserve) Short() error { return r.look(0, timesAccepted) }
 
+// ShortForResults is Short for the results of jobs. They may use half of the space that producers leave, so that workers
+// can finish the jobs that are stored already.
+func (r *DiskReserve) ShortForResults() error {
+	refusal := r.Short()
+	if refusal == nil {
+		return nil
+	}
+	if total, free, err := r.Space(); err == nil && free >= kept(total)*3/2 {
+		return nil
+	}
+	return refusal
+}
+
 // Spare returns how many bytes there are for what is fetched from other replicas. It is
 // negative if others need the space.
 func (r *DiskReserve) Spare() int64 {

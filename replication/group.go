@@ -59,6 +59,7 @@ type GroupConfig struct {
 	Machine  Machine      // is told everything that happens
 	Limits   log.Limits
 	Urgent   bool // see log.Config
+	Results  bool // see log.DiskReserve.ShortForResults
 	Flush    FlushPolicy
 	Logger   *slog.Logger // nil: slog.Default()
 

@@ -123,6 +123,9 @@ func (g *Group) short() error {
 		if g.cfg.Urgent {
 			return room.ShortUrgent()
 		}
+		if g.cfg.Results {
+			return room.ShortForResults()
+		}
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/tier"
 	"github.com/fanfold/fanfold/log"
@@ -140,6 +141,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		Machine:  r.part,
 		Limits:   s.log,
 		Urgent:   t.Internal, // without groups nobody reads an internal topic
+		Results:  setting.IsResultsTopic(t.Name, t.Configs),
 		Flush:    s.flush,
 		Logger:   logger,
 

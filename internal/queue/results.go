@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,9 @@ import (
 // AwaitJobLevel is the feature level from which a partition's leader can wait for the end of a job.
 const AwaitJobLevel = 14
 
+// endingsLevel is the feature level from which results topics have other endings than successes.
+const endingsLevel = 15
+
 // KeepResultsMillis returns how long a queue keeps results, or 0.
 func (s *Service) KeepResultsMillis(q queuewire.Queue) int64 {
 	return setting.KeepResultsMillis(catalog.Configs(s.node.Image(), q))
@@ -45,6 +49,9 @@ func (s *Service) storeResults(ctx context.Context, k share.Key, records []resul
 		return nil
 	case image.IsMirror(t.Name):
 		return protocol.Errorf(kerr.PolicyViolation, "topic %s is still a mirror; promote it with: fanfold mirror promote %[1]s", t.Name)
+	}
+	if image.FeatureLevel() < endingsLevel {
+		records = slices.DeleteFunc(slices.Clone(records), func(r results.Record) bool { return !r.Succeeded() })
 	}
 	ancestry := catalog.Ancestry(image, q.Topic)
 	for i := range records {
@@ -66,7 +73,7 @@ func (s *Service) storeResults(ctx context.Context, k share.Key, records []resul
 // findResultWithin is how long the leader of a results partition reads for one lookup.
 const findResultWithin = 3 * time.Second
 
-// FindResult returns the newest stored result of a job, or nil. The result may have expired.
+// FindResult returns the newest stored ending of a job, or nil. The result may have expired.
 func (s *Service) FindResult(ctx context.Context, name queuewire.JobName, group string) (*results.Record, error) {
 	image := s.node.Image()
 	jobs := image.Topic(name.Topic)

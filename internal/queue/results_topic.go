@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -37,6 +38,26 @@ func resultsTopicConfigs(q queuewire.Queue, keepMillis int64) map[string]string 
 		"segment.ms":        strconv.FormatInt(max(keepMillis/10, time.Minute.Milliseconds()), 10),
 		"max.message.bytes": strconv.Itoa(2 * results.BatchBytes),
 	}
+}
+
+// CheckResultsTopicChange refuses new configs for a topic if the broker would revert them.
+func CheckResultsTopicChange(image *cluster.Image, t *cluster.Topic, configs map[string]string) error {
+	topic, group, _ := strings.Cut(t.Configs[setting.ResultsOf], "/")
+	q := queuewire.Queue{Topic: topic, Group: group}
+	if !setting.IsResultsTopic(t.Name, t.Configs) || image.IsMirror(t.Name) || image.IsMirror(topic) {
+		return nil
+	}
+	keepMillis := setting.KeepResultsMillis(catalog.Configs(image, q))
+	if keepMillis == 0 {
+		return nil
+	}
+	wanted := resultsTopicConfigs(q, keepMillis)
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		if configs[name] != t.Configs[name] && configs[name] != wanted[name] {
+			return protocol.Errorf(kerr.InvalidConfig, "topic %s has the results of %s, and the broker manages its %s; change the queue's --keep-results instead", t.Name, q, name)
+		}
+	}
+	return nil
 }
 
 // PlanResultsTopic adds the steps that create a queue's results topic, or make it fit the queue. Each write of results

@@ -140,6 +140,8 @@ type JobState struct {
 	Retrying bool `json:"retrying,omitempty"`
 	// InTransaction says that a locked job is acknowledged in a transaction that is open.
 	InTransaction bool `json:"in_transaction,omitempty"`
+	// AwaitsResult says that a locked job has ended, and that its result is being stored.
+	AwaitsResult bool `json:"awaits_result,omitempty"`
 	// DeadLetter is where its dead letter is. It is nil while that is being written.
 	DeadLetter *JobName `json:"dead_letter,omitempty"`
 	// History is only set for a job that was asked for by its name, and has had attempts. A finished job has none.

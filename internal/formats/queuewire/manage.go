@@ -227,6 +227,7 @@ const (
 	Overran        Cause = "ran_too_long"     // the delivery exceeded the queue's maximum running time
 	JobCancelled   Cause = "cancelled"        // the job was cancelled while the member held it
 	NoRenewal      Cause = "no_renewal"       // the member still holds the job, but the group does not allow renewals
+	ResultPending  Cause = "result_pending"   // the broker keeps an acknowledged job until its result is stored
 	Unsupported    Cause = "unsupported"      // the broker is too old for the call; the client determines this
 )
 

@@ -3,6 +3,7 @@ package push
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
@@ -126,6 +127,9 @@ func (w *Worker) finish(posting context.Context, receipts []string, o queueapi.O
 }
 
 func (w *Worker) settle(ctx context.Context, receipts []string, o queueapi.Outcome) error {
+	if o.Verdict == queueapi.Ack && w.Queues.KeepsResults(w.Queue) {
+		o.Results = slices.Repeat([]*queuewire.ResultReport{{DurationMillis: -1}}, len(receipts))
+	}
 	errs, err := w.Queues.Settle(ctx, w.Caller, w.Queue, receipts, o)
 	return cmp.Or(append(errs, err)...)
 }

@@ -44,6 +44,10 @@ func (f *failures) add(s *Sample, earlier attempts) {
 	// A few jobs that fail many times must not displace the successes, so failures count only up to the retrying jobs.
 	f.retrying = min(f.retrying, float64(s.Retrying))
 	failed = min(failed, float64(s.Retrying)-f.retrying)
+	if f.succeeded+succeeded == 0 { // the count is stored, so it outlasts a restart of all nodes, unlike the outcomes
+		f.retrying = min(float64(s.Retrying), lastJobs)
+		return
+	}
 	if succeeded+failed == 0 {
 		return
 	}

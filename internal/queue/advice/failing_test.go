@@ -23,7 +23,8 @@ func TestWhenAQueueIsReportedAsFailing(t *testing.T) {
 		"a few jobs have failed many times":        {[]phase{{1, 2000, 0, 0, 0}, {99, 0, 6, 6, 0}, {30, 0, 0, 6, 0}}, false},
 		"a busy queue has many long backoffs":      {[]phase{{100, 95, 5, 5000, 0}}, false},
 		"a worker releases its jobs once":          {[]phase{{9, 10, 0, 0, 0}, {1, 0, 100, 0, 0}}, false},
-		"the outcomes are unknown":                 {[]phase{{9, 0, 0, 8, 0}}, false},
+		"the nodes have restarted":                 {[]phase{{9, 0, 0, 8, 0}}, true},
+		"a busy queue has restarted":               {[]phase{{1, 0, 0, 5000, 0}, {9, 95, 5, 5000, 0}}, false},
 		"the outage is over":                       {[]phase{{1, 0, 1000, 1000, 0}, {1, 200, 0, 800, 0}, {6, 0, 0, 800, 0}}, false},
 		"the failed jobs were purged":              {[]phase{{1, 0, 1000, 1000, 0}, {6, 0, 0, 0, 0}}, false},
 	} {

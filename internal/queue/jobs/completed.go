@@ -115,7 +115,7 @@ func (r *resultReader) before(ctx context.Context, partition int32, end int64) (
 			continue
 		}
 		result := results.Parse(stored.Headers[0].Value, stored.Value)
-		if result == nil || result.Expired(r.c.Now(), r.keepMillis) || result.Topic != r.jobs.Ancestry.PublishedTo(r.jobs.ID, partition, result.Offset) {
+		if result == nil || !result.Succeeded() || result.Expired(r.c.Now(), r.keepMillis) || result.Topic != r.jobs.Ancestry.PublishedTo(r.jobs.ID, partition, result.Offset) {
 			continue
 		}
 		name := queuewire.JobName{Topic: r.jobs.Topic, Partition: partition, Offset: result.Offset}

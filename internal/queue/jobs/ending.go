@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -11,43 +12,70 @@ import (
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
-// LookUpEnding is LookUp, and also determines how the job has ended.
+// LookUpEnding is LookUp, and also determines how the job has ended. The last ending counts.
 //
-// The result is read after the state, and is stored before it, so a finished job's result cannot be missed. A result
-// alone proves nothing: its ack may have been lost, and the job may have died since.
+// The results are read after the state, and an ending is stored before its job finishes, so it cannot be missed. An
+// ending alone proves nothing, because the job may be running again.
 func LookUpEnding(ctx context.Context, n Node, name queuewire.JobName, group string) (*Job, error) {
 	j, err := LookUp(ctx, n, name, group, ToLook)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+	keepMillis := n.KeepResultsMillis(Queue{Topic: name.Topic, Group: group})
+	isFinished := j.State == queuewire.Finished || j.Letter != nil // in its queue
+	switch {
+	case isFinished && keepMillis > 0:
+		j.addEnding(ctx, n, keepMillis)
 	case j.State == queuewire.Dead:
 		j.Ending = queuewire.EndedDead
-	case j.State == queuewire.Finished && j.Unsure == nil:
-		j.addResult(ctx, n)
+	case isFinished && j.Unsure == nil:
+		j.Ending = queuewire.EndedWithoutResult
 	}
 	return j, nil
 }
 
-func (j *Job) addResult(ctx context.Context, n Node) {
-	keepMillis := n.KeepResultsMillis(Queue{Topic: j.Name.Topic, Group: j.Group})
-	if keepMillis == 0 {
-		j.Ending = queuewire.EndedWithoutResult
-		return
-	}
+// addEnding combines a job's newest stored ending with its dead letter, if it has one.
+func (j *Job) addEnding(ctx context.Context, n Node, keepMillis int64) {
 	kept := units.FormatMillis(keepMillis)
 	r, err := n.Result(ctx, j.Name, j.Group)
-	switch {
-	case err != nil:
+	if err != nil {
 		j.Notes = append(j.Notes, fmt.Sprintf("Its result cannot be read now: %v. Try again.", err))
-	case r == nil || r.Identity.PublishedMillis != 0 && j.Identity().Contradicts(r.Identity.Token(false)):
-		j.endWithoutResult("No result was recorded in the last " + kept + ". The job was cancelled, purged, replaced, dropped or skipped as a duplicate; " +
-			"it failed, and has no dead letter or was retried as a copy; its worker does not record results; or its result has expired.")
-	case r.Expired(n.Now(), keepMillis):
-		j.endWithoutResult("Its result has expired, because the queue keeps results for " + kept + ".")
-	default:
+		return
+	}
+	if r != nil && r.Identity.PublishedMillis != 0 && j.Identity().Contradicts(r.Identity.Token(false)) {
+		r = nil
+	}
+	if r != nil && r.Succeeded() && j.Letter != nil && r.FinishedMillis > j.Letter.Record.Timestamp.UnixMilli() {
+		j.forgetDeath()
+	}
+	switch {
+	case j.Letter != nil:
+		j.Ending = queuewire.EndedDead
+		if r != nil && !strings.Contains(j.Failure, r.Failure) { // it was rewound, and has several dead letters
+			j.Failure = r.Failure
+		}
+	case r != nil && r.Succeeded() && !r.Expired(n.Now(), keepMillis):
 		j.Ending = queuewire.EndedWithResult
 		j.Result = r
+	case r != nil && r.Ending == queuewire.EndedDead && !r.Expired(n.Now(), keepMillis):
+		j.Ending = queuewire.EndedDead
+		j.Failure = r.Failure
+		j.Deliveries = int16(r.Attempt)
+		j.Notes = append(j.Notes, "It has failed permanently, and has no open dead letter.")
+	case j.Unsure != nil:
+	case r == nil || r.Ending == queuewire.EndedWithoutResult:
+		j.endWithoutResult("No result was recorded in the last " + kept + ". The job was cancelled, purged, replaced, dropped or skipped as a duplicate; " +
+			"its worker does not record results; or its result has expired.")
+	default:
+		j.endWithoutResult("Its result has expired, because the queue keeps results for " + kept + ".")
 	}
+}
+
+// forgetDeath is for a job that was rewound after its death, and has succeeded since.
+func (j *Job) forgetDeath() {
+	j.Notes = append(j.Notes, "The dead letter of an earlier run is still open.")
+	j.JobState = queuewire.JobState{Group: j.Group, State: queuewire.Finished}
+	j.Letter = nil
 }
 
 func (j *Job) endWithoutResult(why string) {

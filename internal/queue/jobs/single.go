@@ -158,6 +158,8 @@ func (j *Job) Refusal() error {
 	switch {
 	case j.InTransaction:
 		text = "its worker has acknowledged it in a transaction; try again when that has ended"
+	case j.AwaitsResult:
+		text = "it has ended, and its result is still being stored"
 	case j.State == queuewire.Locked:
 		text = "it belongs to its worker until the attempt ends: " + WorkerOf(&j.JobState) +
 			"; to cancel it anyway, use job cancel --running, the running option over HTTP and in TypeScript and Python, or CancelRunning in Go"

@@ -98,7 +98,8 @@ func (s *Service) lookUpEnding(ctx context.Context, c Caller, call *queuewire.Jo
 		return nil, jobsError(err, Unavailable)
 	}
 	if job.Ending == queuewire.EndedWithoutResult && !s.KeepsResults(call.Queue()) {
-		job.Notes = append(job.Notes, "Its queue keeps no results, so it is not known whether the job succeeded or was removed.")
+		job.Notes = append(job.Notes, "Its queue keeps no results, so it is not known whether the job succeeded or was removed. "+
+			"To keep them, set --keep-results on the queue (keep_results over HTTP).")
 	}
 	return new(job.Told()), nil
 }

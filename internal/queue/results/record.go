@@ -20,13 +20,19 @@ import (
 //	version (1) | job offset | log end | topic id (16) | id hash (8) | published | finished | duration | attempt |
 //	worker | task | value error
 //
+// Other endings have the header EndingHeader and the version 2, so that neither release 0.7 nor a user's consumer takes
+// them for successes. They have no value, and two more texts: the ending and the job's last error.
+//
 // Later releases may append fields without changing the version.
 const (
-	Header        = "fanfold.result"
-	formatVersion = 1
+	Header       = "fanfold.result"
+	EndingHeader = "fanfold.ending"
+
+	successVersion = 1
+	endingVersion  = 2
 )
 
-// Record is the stored result of one job.
+// Record is the stored ending of one job.
 type Record struct {
 	// Topic is the id of the topic to which the job was first published, so it is the same in a mirror.
 	Topic [16]byte
@@ -37,11 +43,24 @@ type Record struct {
 	LogEnd   int64
 	Identity queuewire.Identity
 	queuewire.Result
+	// Ending is EndedWithoutResult if the job's earlier endings no longer count. Empty means EndedWithResult.
+	Ending queuewire.Ending
+	// Failure is the last error of a dead job.
+	Failure string
 }
 
-// AppendHeader appends the value of Header.
+// Succeeded reports whether the record is the result of a success.
+func (r *Record) Succeeded() bool { return r.Ending == "" || r.Ending == queuewire.EndedWithResult }
+
+// AppendHeader appends the value of the record's header.
 func (r *Record) AppendHeader(b []byte) []byte {
-	b = append(b, formatVersion)
+	version := byte(successVersion)
+	texts := append(make([]string, 0, 5), r.Worker, r.Task, r.ValueError)
+	if !r.Succeeded() {
+		version = endingVersion
+		texts = append(texts, string(r.Ending), r.Failure)
+	}
+	b = append(b, version)
 	b = binary.AppendVarint(b, r.Offset)
 	b = binary.AppendVarint(b, r.LogEnd)
 	b = append(b, r.Topic[:]...)
@@ -49,7 +68,7 @@ func (r *Record) AppendHeader(b []byte) []byte {
 	for _, n := range [...]int64{r.Identity.PublishedMillis, r.FinishedMillis, r.DurationMillis, int64(r.Attempt)} {
 		b = binary.AppendVarint(b, n)
 	}
-	for _, text := range [...]string{r.Worker, r.Task, r.ValueError} {
+	for _, text := range texts {
 		b = binary.AppendVarint(b, int64(len(text)))
 		b = append(b, text...)
 	}
@@ -61,7 +80,7 @@ func readOffsets(from *binread.Reader) (offset, logEnd int64, ok bool) {
 	version := from.Uint8()
 	offset = from.Varint()
 	logEnd = from.Varint()
-	return offset, logEnd, version == formatVersion && offset >= 0 && from.Err == nil
+	return offset, logEnd, (version == successVersion || version == endingVersion) && offset >= 0 && from.Err == nil
 }
 
 // Parse reads a record, and copies its value. It returns nil for any other record that a client has written to the topic.
@@ -74,8 +93,14 @@ func Parse(header, value []byte) *Record {
 	r.FinishedMillis = from.Varint()
 	r.DurationMillis = from.Varint()
 	r.Attempt = int(from.Varint())
-	for _, text := range [...]*string{&r.Worker, &r.Task, &r.ValueError} {
-		*text = string(from.Take(from.Bound(uint64(from.Varint()), 1)))
+	text := func() string { return string(from.Take(from.Bound(uint64(from.Varint()), 1))) }
+	r.Worker = text()
+	r.Task = text()
+	r.ValueError = text()
+	if ok && header[0] == endingVersion {
+		r.Ending = queuewire.Ending(text())
+		r.Failure = text()
+		ok = !r.Succeeded()
 	}
 	if !ok || from.Err != nil || len(value) > 0 && !json.Valid(value) {
 		return nil
@@ -104,10 +129,15 @@ func Batch(topic string, partition int32, records []Record, now time.Time) (batc
 	b.Reset()
 	key := fmt.Appendf(nil, "%s:%d:", topic, partition)
 	prefix := len(key)
-	headers := []record.RecordHeader{{Key: []byte(Header)}}
+	headers := make([]record.RecordHeader, 1)
 	for ; len(records) > 0 && b.Bytes() < BatchBytes; records = records[1:] {
 		r := &records[0]
 		key = strconv.AppendInt(key[:prefix], r.Offset, 10)
+		name := Header
+		if !r.Succeeded() {
+			name = EndingHeader
+		}
+		headers[0].Key = append(headers[0].Key[:0], name...)
 		headers[0].Value = r.AppendHeader(headers[0].Value[:0])
 		b.Append(now.UnixMilli(), key, r.Value, headers)
 	}

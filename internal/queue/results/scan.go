@@ -102,7 +102,7 @@ func scanBatches(batches []byte, s span, visit func(offset int64, header, value 
 				break
 			}
 			offset := h.RecordOffset(r)
-			if offset >= s.from && len(r.Headers) > 0 && string(r.Headers[0].Key) == Header {
+			if offset >= s.from && len(r.Headers) > 0 && (string(r.Headers[0].Key) == Header || string(r.Headers[0].Key) == EndingHeader) {
 				visit(offset, r.Headers[0].Value, r.Value)
 			}
 		}

@@ -24,7 +24,7 @@ type Options struct {
 	Reason string        // why the delivery has failed, or why the work could not be done for now
 	// Error has the details of the failure, for the history. It must be clipped. Without a type and a message, Reason is its message.
 	Error queuewire.JobError
-	// Result makes an Ack add its records to Partition.TakeSuccesses.
+	// Result makes an Ack add its records to Partition.TakeEndings.
 	Result *queuewire.ResultReport
 	// Transaction is for AckIn, and only for that.
 	Transaction Transaction
@@ -93,6 +93,9 @@ func (p *Partition) AcknowledgeAnyway(acks []Acknowledgement, token any) (done b
 		}
 	}
 	p.advance()
+	if p.AwaitResults(acks, token) {
+		return false
+	}
 	if p.changes == before && !p.finishing(acks) {
 		return true
 	}
@@ -196,13 +199,24 @@ func (p *Partition) check(member string, acks []Acknowledgement) *Error {
 			return &Error{Kind: InvalidRecordState, Text: fmt.Sprintf("offset %d is finished: its lock ran out, and another member has accepted it", a.First)}
 		}
 		for r := range overlapping(p.runs.at, max(a.First, p.start), a.Last) {
-			if r.status != Acquired || r.owner.holder != (holder{member: member}) && (in.ID == "" || r.owner.in != in) {
+			if r.status != Acquired || !r.owner.takesAcks(member, in) {
 				return &Error{Kind: InvalidRecordState, Text: fmt.Sprintf(
 					"offset %d is not acquired by this member: its lock ran out, or it was acknowledged before", max(a.First, r.first))}
 			}
 		}
 	}
 	return nil
+}
+
+// takesAcks reports whether a member may acknowledge the holder's records, in a transaction or without one.
+func (h *holder) takesAcks(member string, in Transaction) bool {
+	switch {
+	case h.in.ID != "":
+		return h.in == in
+	case h.awaitsResult:
+		return h.member == member && in.ID == ""
+	}
+	return h.member == member
 }
 
 // needsRenewal reports whether Config.NoRenewal forbids a verdict. The notice of a shutdown is always accepted.
@@ -264,6 +278,7 @@ func (p *Partition) KeepLocks(now time.Time, token any) (done bool) {
 	for _, s := range young {
 		p.storeLocks(s.first, s.last)
 	}
+	p.keepAcks()
 	return p.awaitAll(token)
 }
 

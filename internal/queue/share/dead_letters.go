@@ -33,14 +33,8 @@ const (
 // giveUp stops delivering the records from first to last. They become dead letters, or are finished
 // at once if the group has no dead-letter topic.
 func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
-	forwarded := p.cfg.DeadLetters && (p.cfg.Routes || p.cfg.Forwards && !cause.IsFailure())
-	if !forwarded {
-		p.CountDied(last - first + 1)
-	}
+	p.countDeaths(span{first, last}, cause)
 	if !p.cfg.DeadLetters {
-		if cause == DeliveryLimitReached { // a rejection has a counter of its own
-			p.counters.Dropped += last - first + 1
-		}
 		p.change(first, last, (*run).finish)
 		return
 	}
@@ -56,6 +50,17 @@ func (p *Partition) giveUp(first, last int64, cause Cause, reason string) {
 			p.backlog = min(p.backlog, r.first)
 		}
 	})
+}
+
+func (p *Partition) countDeaths(s span, cause Cause) {
+	records := s.last - s.first + 1
+	forwarded := p.cfg.DeadLetters && (p.cfg.Routes || p.cfg.Forwards && !cause.IsFailure())
+	if !forwarded {
+		p.CountDied(records)
+	}
+	if !p.cfg.DeadLetters && cause == DeliveryLimitReached { // a rejection has a counter of its own
+		p.counters.Dropped += records
+	}
 }
 
 // seeCycles marks the records in s that have come round a cycle of dead letters.

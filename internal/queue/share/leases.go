@@ -34,7 +34,7 @@ func (p *Partition) StoreLocks(now time.Time, member string, token any) (done bo
 func (p *Partition) Holds(now time.Time, member string, offset int64) bool {
 	p.Tick(now)
 	r := p.runs.at(offset)
-	return r != nil && r.page == nil && r.status == Acquired && r.owner.holder == holder{member: member}
+	return r != nil && r.page == nil && r.status == Acquired && r.owner.takesAcks(member, Transaction{})
 }
 
 // Terms tighten or relax the conditions under which a lease may acknowledge a record. With the zero value, the
@@ -160,7 +160,7 @@ func (p *Partition) Prolong(now time.Time, offset int64, lock time.Duration, ter
 		if until := p.heldFor(lock); until > r.notBefore {
 			p.change(offset, offset, func(r *run) { r.notBefore, r.cause = until, r.cause&^onHold })
 		}
-	case r.owner.in.ID != "" || p.StopOf(offset) != 0: // this delivery is about to end
+	case !r.owner.works() || p.StopOf(offset) != 0: // this delivery is about to end
 	case p.exceedsMaxLock(r, lock):
 		return TooLong
 	case p.after(lock) > r.lock:
@@ -194,7 +194,7 @@ func (p *Partition) noteProlonged(r *run, offset int64, lock instant) {
 // isOnlyProlonged reports whether a record would be available if no earlier lease had prolonged its lock.
 func (p *Partition) isOnlyProlonged(r *run, offset int64) bool {
 	l, found := p.prolonged[offset]
-	return found && r.status == Acquired && l.lock == r.lock && l.own <= p.now && r.owner.in.ID == "" && p.StopOf(offset) == 0
+	return found && r.status == Acquired && l.lock == r.lock && l.own <= p.now && r.owner.works() && p.StopOf(offset) == 0
 }
 
 // Renew extends all locks of a member, and returns its records. Written returns the token as for
@@ -212,11 +212,11 @@ func (p *Partition) Renew(now time.Time, member string, lock time.Duration, toke
 }
 
 // Clear is Discard for all records up to last, and also finishes locked records. It keeps only records that are in
-// a transaction or are waiting for their dead letter.
+// a transaction or are waiting for their dead letter or result.
 func (p *Partition) Clear(now time.Time, last int64, token any) (done bool) {
 	p.Tick(now)
 	for _, s := range p.locked() {
-		if p.runs.at(s.first).owner.in.ID == "" {
+		if p.runs.at(s.first).owner.works() {
 			p.change(s.first, s.last, (*run).finish)
 		}
 	}
@@ -236,7 +236,7 @@ func (p *Partition) ReturnAll(now time.Time, member string) {
 func (p *Partition) ReturnTake(now time.Time, take uint64) {
 	var members []string
 	for h, o := range p.owners {
-		if o.worker.Take == take && h.in.ID == "" {
+		if o.worker.Take == take && h.works() {
 			members = append(members, h.member)
 		}
 	}

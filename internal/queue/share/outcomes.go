@@ -140,7 +140,8 @@ func (p *Partition) usedUp(r *run) bool {
 // endAttempt ends the delivery of the acquired records from first to last.
 func (p *Partition) endAttempt(first, last int64, v Verdict, o *Options) {
 	if v == Ack && o.Result != nil {
-		p.noteSuccesses(first, last, o.Result)
+		p.succeed(first, last, o.Result)
+		return
 	}
 	if rules[v].fate == finished {
 		p.change(first, last, (*run).finish)
@@ -155,7 +156,7 @@ func (p *Partition) endAttempt(first, last int64, v Verdict, o *Options) {
 		}
 		p.account(s, row, o)
 		if row.fate == deadLettered {
-			p.giveUp(s.first, s.last, Rejected, o.Reason)
+			p.die(s, Rejected, o.Reason)
 		} else {
 			p.retry(s, row, o)
 		}
@@ -207,7 +208,7 @@ func (p *Partition) retry(s span, row *rule, o *Options) {
 	r := p.runs.at(s.first)
 	expired := r.expired
 	if row.limit != noLimit && p.usedUp(r) && !p.cfg.LimitAtTake {
-		p.giveUp(s.first, s.last, DeliveryLimitReached, finalReason(r, row.outcome, o))
+		p.die(s, DeliveryLimitReached, finalReason(r, row.outcome, o))
 	} else {
 		p.requeue(r, s, row, o)
 	}

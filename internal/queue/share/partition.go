@@ -13,7 +13,7 @@ import (
 // Config says how a share group treats the records of a partition. It may change at any
 // time (SetConfig).
 type Config struct {
-	// KeepsResults says that workers should be asked for Options.Result.
+	// KeepsResults says that workers should be asked for Options.Result, and that deaths are recorded.
 	KeepsResults bool
 	LockDuration time.Duration // how long a member has for a delivery: share.record.lock.duration.ms
 	MaxRunning   time.Duration // how long a delivery may run, however often it is renewed (stop.go); 0: no limit
@@ -60,8 +60,8 @@ type Config struct {
 // Partition is the delivery state of one share group in one partition: which records are available,
 // locked or finished. It is not safe for concurrent use.
 type Partition struct {
-	successes    []Success // see TakeSuccesses
-	successBytes int
+	// endings wait for the next TakeEndings, and storing for EndingsStored.
+	endings, storing endings
 
 	cfg   Config
 	pages *spill.Store
@@ -150,7 +150,12 @@ type Partition struct {
 type holder struct {
 	member string
 	in     Transaction
+	// awaitsResult says that the deliveries have ended, and that their endings are being stored (endings.go).
+	awaitsResult bool
 }
+
+// works reports whether the holder is a member that is still working on its records.
+func (h *holder) works() bool { return h.in.ID == "" && !h.awaitsResult }
 
 // owner is a holder with the records that it has acquired.
 type owner struct {

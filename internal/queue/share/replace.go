@@ -3,10 +3,12 @@ package share
 import (
 	"maps"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // With Config.ReplaceFor, a new record replaces the earlier record with the same key, if that record has not
-// started. Once a key has waited for ReplaceFor, its waiting record is kept, and newer records replace only each
+// started. Once a key has been due for ReplaceFor, its waiting record is kept, and newer records replace only each
 // other until the kept record starts. So at most two unstarted records of a key are waiting.
 //
 // Only the result is stored: a replaced record is finished. A new leader reads the unfinished records again, and delivers
@@ -37,10 +39,11 @@ type waitingKey struct {
 	kept int64
 	// newestDue and keptDue are the Update.Due of newest and kept.
 	newestDue, keptDue int64
-	// since is the earliest timestamp of newest and the records that it has replaced.
-	since int64
-	// seen is when the first of those records was seen. It limits the wait even if a producer's timestamps do not advance.
-	seen instant
+	// published is the earliest timestamp of newest and the records that it has replaced, and due is the earliest time
+	// at which one of them could have run.
+	published, due int64
+	// dueHere is due on this leader's clock. It limits the wait even if a producer's timestamps do not advance.
+	dueHere instant
 }
 
 const noRecord = -1
@@ -94,29 +97,40 @@ func (p *Partition) seeUpdates(all []Update, s span) {
 	}
 }
 
+// seeUpdate decides between u and the waiting records of its key. The first row that applies counts.
+//
+//	the key's waiting record      and                                     then
+//	none, or it has started                                               u waits
+//	u itself                                                              nothing changes
+//	a later one than u            u is overdue, and may be kept           u is kept
+//	a later one than u                                                    u is replaced
+//	an earlier one than u         it is overdue, and may be kept          it is kept, and u waits behind it
+//	an earlier one than u                                                 it is replaced
+//
+// A record may be kept if the key has no other kept record, and if the later record does not overtake it. A record that
+// was kept before is replaced after all if u overtakes it.
 func (p *Partition) seeUpdate(u Update) {
 	key := int64(u.Key)
-	fresh := waitingKey{check: u.Check, newest: u.Offset, newestDue: u.Due, kept: noRecord, since: u.Published, seen: p.now}
+	fresh := p.waitingSince(&u)
 	w, known := p.waitingKeys[key]
-	if known && w.check == u.Check && u.Offset > w.newest && u.overtakes(w.keptDue) && p.isNew(w.kept) {
+	sameKey := known && w.check == u.Check
+	if overtakesKept := sameKey && u.Offset > w.newest && u.overtakes(w.keptDue) && p.isNew(w.kept); overtakesKept {
 		p.replace(key, w.kept)
-		w.since = min(w.since, u.Published-p.cfg.ReplaceFor.Milliseconds()) // the key is still overdue
+		w.due = min(w.due, u.Published-p.cfg.ReplaceFor.Milliseconds()) // the key is still overdue
 	}
+	nothingWaits := !sameKey || !p.isNew(w.newest)
+	readAgain := u.Offset == w.newest || u.Offset == w.kept // after a change of settings
+	readLate := u.Offset < w.newest                         // the batches around locked records are read first
 	switch {
-	case !known || w.check != u.Check || !p.isNew(w.newest):
+	case nothingWaits:
 		w = fresh
-	case u.Offset == w.newest || u.Offset == w.kept:
-		// The record is being read again after a change of settings.
-	case u.Offset < w.newest:
-		// The batches around locked records are read first, so a newer record may be known already.
-		newer := Update{Published: w.since, Due: w.newestDue}
-		if p.hasWaited(&fresh, w.since) && !p.isNew(w.kept) && !newer.overtakes(u.Due) {
-			w.kept = u.Offset
-			w.keptDue = u.Due
-		} else {
-			p.replace(key, u.Offset)
-		}
-	case p.hasWaited(&w, u.Published) && !p.isNew(w.kept) && !u.overtakes(w.newestDue):
+	case readAgain:
+	case readLate && p.keeps(&w, &fresh, &Update{Published: w.published, Due: w.newestDue}):
+		w.kept = u.Offset
+		w.keptDue = u.Due
+	case readLate:
+		p.replace(key, u.Offset)
+	case p.keeps(&w, &w, &u):
 		fresh.kept = w.newest
 		fresh.keptDue = w.newestDue
 		w = fresh
@@ -124,18 +138,34 @@ func (p *Partition) seeUpdate(u Update) {
 		p.replace(key, w.newest)
 		w.newest = u.Offset
 		w.newestDue = u.Due
-		w.since = min(w.since, u.Published)
+		w.published = min(w.published, fresh.published)
+		w.due = min(w.due, fresh.due)
+		w.dueHere = min(w.dueHere, fresh.dueHere)
 	}
 	p.waitingKeys[key] = w
 }
 
-// hasWaited reports whether a key has reached Config.ReplaceFor when a record with that timestamp arrives.
+// waitingSince returns the state of a key whose only waiting record is u.
+func (p *Partition) waitingSince(u *Update) waitingKey {
+	delayLeft := time.UnixMilli(u.Due).Sub(p.wall(p.now))
+	return waitingKey{
+		check: u.Check, newest: u.Offset, newestDue: u.Due, kept: noRecord,
+		published: u.Published, due: max(u.Published, u.Due), dueHere: p.after(min(max(delayLeft, 0), queuewire.MaxDelay)),
+	}
+}
+
+// keeps reports whether the newest record of earlier is exempt from replacement by later. w is the state of their key.
+func (p *Partition) keeps(w, earlier *waitingKey, later *Update) bool {
+	return p.hasWaited(earlier, later.Published) && !p.isNew(w.kept) && !later.overtakes(earlier.newestDue)
+}
+
+// hasWaited reports whether a key has been due for Config.ReplaceFor when a record with that timestamp arrives.
 func (p *Partition) hasWaited(w *waitingKey, published int64) bool {
-	if published-w.since >= p.cfg.ReplaceFor.Milliseconds() {
+	if published-w.due >= p.cfg.ReplaceFor.Milliseconds() {
 		return true
 	}
 	// The time that a new leader needs for its backlog must not change the decisions of the previous leader.
-	return p.readFirst == 0 && time.Duration(p.now-w.seen) >= p.cfg.ReplaceFor
+	return p.readFirst == 0 && time.Duration(p.now-w.dueHere) >= p.cfg.ReplaceFor
 }
 
 // replace finishes a new record. Other finished records stay in their lines until they are stored, but this one leaves

@@ -140,6 +140,13 @@ func TestReplacement(t *testing.T) {
 			u.delay = 0
 			u.publish(1)
 		}, []int64{60}},
+		"a reminder that is moved": {func(u *updates) {
+			u.delay = 48 * time.Hour
+			u.publish(1)
+			u.now = u.now.Add(time.Hour)
+			u.publish(1)
+			u.now = u.now.Add(u.delay)
+		}, []int64{1}},
 		"a longer limit": {func(u *updates) {
 			everyMinute(u)
 			cfg := u.cfg
@@ -176,12 +183,12 @@ func TestDebouncedKeyRunsDespiteSteadyUpdates(t *testing.T) {
 	u := newUpdates()
 	u.delay = 90 * time.Second
 	var ran []int64
-	for range 32 {
+	for range 38 {
 		u.publish(1)
 		ran = append(ran, u.drain()...)
 		u.now = u.now.Add(time.Minute)
 	}
-	if want := []int64{9, 19, 29}; !slices.Equal(ran, want) {
+	if want := []int64{11, 23, 35}; !slices.Equal(ran, want) {
 		t.Errorf("ran %v, want %v", ran, want)
 	}
 }
@@ -197,7 +204,7 @@ func TestDebouncedKeyRunsDespiteVaryingDelays(t *testing.T) {
 		if len(u.drain()) > 0 {
 			lastRun = u.now
 		}
-		if waited := u.now.Sub(lastRun); waited > testReplaceFor+longestDelay+step {
+		if waited := u.now.Sub(lastRun); waited > longestDelay+testReplaceFor+longestDelay+step {
 			t.Fatalf("the key has waited for %s", waited)
 		}
 		u.now = u.now.Add(step)

@@ -43,7 +43,7 @@ const notBegun = -time.Millisecond
 // if the record is not locked, or is held by a transaction. Written returns the token as for Acknowledge.
 func (p *Partition) Cancel(now time.Time, offset int64, token any) (done bool) {
 	p.Tick(now)
-	if r := p.runs.at(offset); r != nil && r.status == Acquired && r.owner.in.ID == "" {
+	if r := p.runs.at(offset); r != nil && r.status == Acquired && r.owner.works() {
 		p.stop(offset, offset, Cancelled)
 	}
 	return p.awaitAll(token)
@@ -161,12 +161,13 @@ func (p *Partition) checkStops(acks []Acknowledgement) *Error {
 	return nil
 }
 
-// answer applies a verdict like acknowledge, but also handles stopped deliveries.
+// answer applies a verdict like acknowledge, but also handles deliveries that are stopped or await their results.
 func (p *Partition) answer(first, last int64, v Verdict, o *Options) {
-	for p.stopped > 0 && first <= last {
+	for (p.stopped > 0 || len(p.endings.all)+len(p.storing.all) > 0) && first <= last {
 		r := p.runs.at(first)
 		end := min(r.last, last)
 		switch {
+		case r.awaitsResult(): // the first verdict stands
 		case r.stop == 0,
 			r.stop == Overran && v == Ack && !o.Interrupts, // the work is done, however long it took
 			r.stop == Cancelled && o.Deaf && v.Extends() && !p.exceedsMaxRunning(r):

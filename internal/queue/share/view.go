@@ -21,6 +21,7 @@ type Info struct {
 	Retrying      bool   // they are delayed, and wait for a retry
 	Stop          Stop   // of acquired records
 	CutOff        bool   // they are acquired, but their push request was cut off (cut_off.go)
+	AwaitsResult  bool   // their deliveries have ended, and their results are being stored
 	InTransaction bool   // they are acknowledged in a transaction that is open
 }
 
@@ -62,7 +63,7 @@ func (p *Partition) HasSince(member string) time.Time {
 // Renewed returns how many acquired records have locks that their members have extended.
 func (p *Partition) Renewed() (records int64) {
 	for h, o := range p.owners {
-		if h.in.ID == "" {
+		if h.works() {
 			records += o.records - o.unrenewed
 		}
 	}
@@ -72,7 +73,7 @@ func (p *Partition) Renewed() (records int64) {
 // Owners yields the members that have acquired records.
 func (p *Partition) Owners(yield func(member string) bool) {
 	for h := range p.owners {
-		if h.in.ID == "" && !yield(h.member) {
+		if h.works() && !yield(h.member) {
 			return
 		}
 	}
@@ -125,6 +126,7 @@ func (p *Partition) infoOf(r *run) Info {
 		i.Blocked = r.blocked && r.status == Available && p.order != nil
 	}
 	if r.owner != nil {
+		i.AwaitsResult = r.owner.awaitsResult
 		if i.Member = r.owner.member; r.owner.in.ID != "" {
 			i.Member = "transaction " + r.owner.in.ID
 			i.InTransaction = true
@@ -174,6 +176,9 @@ func (p *Partition) reopen(now time.Time, s span, cause Cause, hold time.Duratio
 		end := min(r.last, last)
 		if r.status.finished() {
 			p.change(offset, end, func(r *run) { r.status, r.cause, r.notBefore = Available, cause, p.heldFor(hold) })
+			if cause == broughtBack && p.cfg.KeepsResults {
+				p.noteEnding(span{offset, end}, Ending{Kind: queuewire.EndedWithoutResult})
+			}
 		} else if cause == broughtBack && hold == 0 && r.held() && r.deliveries == 0 {
 			p.change(offset, end, func(r *run) { r.notBefore = 0 })
 		}

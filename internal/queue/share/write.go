@@ -100,7 +100,9 @@ func (p *Partition) Written(now time.Time) (tokens []any) {
 }
 
 // Unanswered returns the tokens of all acknowledgements that are not stored yet.
-func (p *Partition) Unanswered() []any { return slices.Concat(p.waiting, p.answers) }
+func (p *Partition) Unanswered() []any {
+	return slices.Concat(p.waiting, p.answers, p.storing.tokens, p.endings.tokens)
+}
 
 // Begin makes the next Flush store the start offset, even if nothing else has changed. Otherwise a
 // group that starts at the end of the log would, after a restart, start at the new end and skip
@@ -124,6 +126,9 @@ func (p *Partition) batch(r *run) Batch {
 	} else if r.status == Acquired {
 		if b.Status, b.Transaction = Available, r.owner.in; r.lockStored {
 			b.Owner, b.NotBefore = r.owner.member, p.wall(r.lock)
+			if r.awaitsResult() {
+				b.NotBefore = p.wall(p.after(p.cfg.LockDuration))
+			}
 			b.Ran = p.ran(r)
 			b.Stop = r.stop
 		}

@@ -98,7 +98,7 @@ type routingStep struct {
 
 // route writes the next dead letters to the destinations that the router names. With again, it begins a new
 // attempt instead.
-func (p *Partition) route(place Place, pr share.Producer, dead []share.DeadLetter, again bool) (more bool, err error) {
+func (p *Partition) route(ctx context.Context, place Place, pr share.Producer, dead []share.DeadLetter, again bool) (more bool, err error) {
 	b := &p.mu.deadLetterWriter
 	if pr.ID != 0 || again { // the group had a topic before, whose producer must not resume after a sequence gap
 		p.withShare(func(s *share.Partition) {
@@ -111,6 +111,9 @@ func (p *Partition) route(place Place, pr share.Producer, dead []share.DeadLette
 	}
 	step, err := p.routes(place, dead)
 	if err != nil {
+		return false, err
+	}
+	if err := p.recordDeaths(ctx, dead[:len(step.records)]); err != nil { // first, because routed copies would be written again
 		return false, err
 	}
 	p.withShare(func(*share.Partition) { b.routing.leaveOut(step) })

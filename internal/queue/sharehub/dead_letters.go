@@ -193,7 +193,7 @@ func (p *Partition) deadLetterStep(ctx context.Context) (more bool, err error) {
 	case len(dead) == 0 && !again:
 		return false, nil
 	case place.Route != nil:
-		return p.route(place, producer, dead, again)
+		return p.route(ctx, place, producer, dead, again)
 	case again || producer.ID == 0 || producer.Topic != place.Topic || producer.Partition != place.Partition:
 		next, err := p.hub.cfg.DeadLetters.NewProducer(ctx, place)
 		if err != nil {
@@ -244,6 +244,9 @@ func (p *Partition) findWritten(ctx context.Context, pr share.Producer, dead []s
 	}
 	n, err := p.countWritten(ctx, pr, dead[:min(int64(len(dead)), written-first+1)])
 	if n > 0 {
+		if err := p.recordDeaths(ctx, dead[:n]); err != nil {
+			return false, err
+		}
 		p.withShare(func(s *share.Partition) { s.ConfirmDeadLetters(dead[n-1].Number, 0) })
 	}
 	return n == 0, err
@@ -303,6 +306,9 @@ func (p *Partition) write(ctx context.Context, place Place, pr share.Producer, d
 	case errors.Is(err, kerr.PolicyViolation): // without the name it would read as if this queue were full
 		return fmt.Errorf("topic %q: %w", place.Name, err)
 	case err != nil:
+		return err
+	}
+	if err := p.recordDeaths(ctx, dead[:n]); err != nil {
 		return err
 	}
 	p.withShare(func(s *share.Partition) {

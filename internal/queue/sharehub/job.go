@@ -49,9 +49,6 @@ func (p *Partition) Jobs(ctx context.Context, offsets []int64) ([]queuewire.JobS
 // ChangeJob changes a job if it waits, or cancels one that runs, in one step: no worker can take it between the check and the change. It returns
 // the job's state when that is stored.
 func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (state queuewire.JobState, changed bool, _ error) {
-	if err := p.resultsError(); err != nil {
-		return state, false, err
-	}
 	if c.Action == queuewire.HoldJob || c.Action == queuewire.EndHoldJob {
 		return p.hold(ctx, offset, c.Action == queuewire.HoldJob)
 	}
@@ -67,7 +64,7 @@ func (p *Partition) ChangeJob(ctx context.Context, offset int64, c JobChange) (s
 	}
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		switch state = p.jobState(offset, delays[0]); {
-		case c.Action == queuewire.CancelRunningJob && state.State == queuewire.Locked && !state.InTransaction:
+		case c.Action == queuewire.CancelRunningJob && state.State == queuewire.Locked && !state.InTransaction && !state.AwaitsResult:
 			done = s.Cancel(p.hub.now(), offset, token)
 		case state.State != queuewire.Ready && state.State != queuewire.Delayed && state.State != queuewire.Blocked:
 			return s.Stored(token)
@@ -163,6 +160,7 @@ func (p *Partition) jobState(offset int64, delay ownDelay) queuewire.JobState {
 		state.UntilMillis = run.Until.UnixMilli()
 	}
 	state.InTransaction = j.InTransaction
+	state.AwaitsResult = j.AwaitsResult
 	switch {
 	case j.Stop == share.Cancelled:
 		state.State, state.UntilMillis = queuewire.Finished, 0

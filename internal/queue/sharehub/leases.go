@@ -3,6 +3,7 @@ package sharehub
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -123,6 +124,7 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 ) (standings []share.Standing, err error) {
 	standings = make([]share.Standing, len(offsets))
 	var refused error
+	var acks []share.Acknowledgement
 	err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		now, types := p.hub.now(), []share.Verdict{t}
 		terms.Late = terms.Late && (!t.Extends() || !p.mu.config.NoRenewal)
@@ -133,7 +135,6 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 		if p.mayLinger(terms.NextTake) {
 			defer p.linger()
 		}
-		var acks []share.Acknowledgement
 		prolonged := false
 		for i, offset := range offsets {
 			terms := terms
@@ -161,6 +162,11 @@ func (p *Partition) Settle(ctx context.Context, member string, offsets []int64, 
 		}
 		return done || wrong != nil
 	})
+	for errors.Is(err, errResultPending) { // a lease renews its locks in other calls, so this one can go on waiting
+		err = p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
+			return !s.AwaitResults(acks, token) && s.Stored(token)
+		})
+	}
 	return standings, cmp.Or(err, refused)
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -136,6 +137,8 @@ type Taken struct {
 	LossLimit int
 	// KeepsResults says that the member should report the results of the deliveries.
 	KeepsResults bool
+	// StoresLocks says that the deliveries must not be sent before StoreLease has returned.
+	StoresLocks bool
 	// AckMode is how the member may acknowledge the deliveries.
 	AckMode queuewire.AckMode
 
@@ -265,7 +268,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 // withholdsJobs reports whether nothing may be delivered now. While results cannot be stored, a delivered job could not be
 // acknowledged. The caller holds mu.
 func (p *Partition) withholdsJobs() bool {
-	return p.leaving.Load() > 0 || p.hub.stopping.Load() || p.mu.resultsFailure != "" || p.mu.share.SuccessBytes() > maxUnstoredResultBytes
+	return p.leaving.Load() > 0 || p.hub.stopping.Load() || p.mu.resultsFailure != "" || p.mu.share.EndingBytes() > maxUnstoredResultBytes
 }
 
 // sameKeySpan is among how many records a fetch with Limits.SameKey looks for those of one key.
@@ -398,7 +401,7 @@ func (p *Partition) acknowledge(a acknowledgement) {
 	done, refused := p.mu.share.Acknowledge(now, a.member, a.acks, a.done)
 	switch {
 	case refused == nil:
-		if a.separate && !done {
+		if !done && (a.separate || slices.ContainsFunc(a.acks, hasResult)) { // the member may have to repeat these
 			p.rememberSeparate(&a)
 		}
 		if p.mu.members != nil {
@@ -467,6 +470,7 @@ func (p *Partition) unlock() {
 	}
 	if p.mu.gone == nil && p.mu.share != nil {
 		p.save()
+		p.startResults()
 		if l := p.mu.permits; l != nil {
 			p.resumeKeys(l)
 			p.serve()

@@ -11,9 +11,6 @@ import (
 // that is stored. It counts them in the same step, so publishers and workers cannot falsify the count.
 // Locked is the number of locked records in the whole partition.
 func (p *Partition) Purge(ctx context.Context, first, last int64) (purged queuewire.Purged, _ error) {
-	if err := p.resultsError(); err != nil {
-		return purged, err
-	}
 	err := p.changeDurably(ctx, func(s *share.Partition, token any) (done bool) {
 		now := p.hub.now()
 		last = min(last, p.log.HighWatermark()-1)

@@ -3,6 +3,7 @@ package sharehub
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -18,23 +19,70 @@ import (
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
-// An ack with a result changes the state in memory at once, like any other ack. But the write of that state waits until
-// the result is stored, and nobody learns of the ack before that write. To workers, an unavailable results topic therefore
-// looks like an unavailable store: the broker extends their locks, but confirms no acks or renewals meanwhile.
+// A job stays locked until its result is stored (share/endings.go). One goroutine stores a partition's results, beside
+// the writes of its state, so renewals, nacks and purges continue while the results topic is unavailable.
 
 // maxUnstoredResultBytes is the size of waiting results above which a partition stops delivering jobs.
 const maxUnstoredResultBytes = 8 << 20
 
 var resultsBackoff = wait.Backoff{First: 10 * time.Millisecond, Max: time.Second}
 
-// saveAfterResults stores the results, and then the state in which their jobs are finished. It does not block.
-func (p *Partition) saveAfterResults(s share.Save, successes []share.Success) {
+// resultPatience is how long an ack waits for its result before it gets errResultPending.
+const resultPatience = time.Second
+
+// errResultPending lets a member go on to its renewals, because it sends one request at a time.
+var errResultPending = queuewire.Fail(kerr.RequestTimedOut, queuewire.ResultPending,
+	"the job's result is not stored yet; the job finishes as soon as it is, and the acknowledgement may be repeated")
+
+// startResults begins to store the next endings, unless that is under way. The caller holds mu.
+func (p *Partition) startResults() {
+	endings := p.mu.share.TakeEndings()
+	if len(endings) == 0 {
+		return
+	}
 	p.hub.wg.Go(func() {
 		stackgrow.Grow()
-		if p.storeResults(p.resultRecords(successes)) {
-			p.hub.cfg.Store.Save(p.ctx, s, func(err error) { p.saved <- err })
+		var slow *time.Timer
+		p.mu.Lock() // so that the timer's function sees slow
+		slow = time.AfterFunc(resultPatience, func() {
+			p.withShare(func(s *share.Partition) {
+				if slow == nil {
+					return
+				}
+				slow.Reset(resultPatience)
+				s.ExtendLocks(resultPatience) // for the jobs whose acks wait behind these
+				p.answer(s.DismissResultWaiters(), errResultPending)
+			})
+		})
+		p.mu.Unlock()
+		if !p.storeResults(p.resultRecords(endings)) {
+			return
 		}
+		p.withShare(func(s *share.Partition) {
+			slow.Stop()
+			slow = nil
+			p.answer(s.EndingsStored(), nil)
+		})
 	})
+}
+
+// recordDeaths stores the endings of dead letters, which must not be confirmed before. It tries only once, because the
+// writers of dead letters are shared by all queues.
+func (p *Partition) recordDeaths(ctx context.Context, dead []share.DeadLetter) error {
+	keeps := false
+	if p.withShare(func(*share.Partition) { keeps = p.mu.config.KeepsResults }) || !keeps {
+		return nil
+	}
+	endings := make([]share.Ending, len(dead))
+	for i, l := range dead {
+		endings[i] = share.Ending{Offset: l.Offset, Kind: queuewire.EndedDead, Cause: l.Cause, Reason: l.Reason}
+		endings[i].FinishedMillis = p.hub.Wall().UnixMilli()
+		endings[i].Attempt = int(l.Deliveries)
+	}
+	if err := p.hub.cfg.StoreResults(ctx, p.key, p.resultRecords(endings)); err != nil {
+		return fmt.Errorf("record their jobs' endings: %w", err)
+	}
+	return nil
 }
 
 // storeResults tries until it succeeds, or until the partition is discarded. A repeated record is harmless.
@@ -64,29 +112,26 @@ func (p *Partition) storeResults(records []results.Record) (stored bool) {
 	}
 }
 
-// resultsError returns why results cannot be stored, or nil. A change that an operator makes meanwhile would time out,
-// and then take effect much later.
-func (p *Partition) resultsError() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.resultsFailure == "" {
-		return nil
-	}
-	return protocol.Errorf(kerr.PolicyViolation, "the queue cannot be changed while its results cannot be stored: %s", p.mu.resultsFailure)
-}
-
 // resultRecords adds each job's identity and task, because the job's own record may be deleted before its result is.
-func (p *Partition) resultRecords(successes []share.Success) []results.Record {
-	slices.SortStableFunc(successes, func(a, b share.Success) int { return cmp.Compare(a.Offset, b.Offset) })
+func (p *Partition) resultRecords(endings []share.Ending) []results.Record {
+	inLogOrder := make([]int, len(endings))
+	for i := range inLogOrder {
+		inLogOrder[i] = i
+	}
+	slices.SortFunc(inLogOrder, func(a, b int) int { return cmp.Compare(endings[a].Offset, endings[b].Offset) })
 	source := recordReader{giveUp: p.ctx.Done()}
 	defer source.close()
 	logEnd := p.log.HighWatermark()
-	records := make([]results.Record, len(successes))
-	for i := range successes {
+	records := make([]results.Record, len(endings))
+	for _, i := range inLogOrder {
+		e := &endings[i]
 		r := &records[i]
-		*r = results.Record{Offset: successes[i].Offset, LogEnd: logEnd, Result: successes[i].Result}
+		*r = results.Record{Offset: e.Offset, LogEnd: logEnd, Result: e.Result, Ending: e.Kind}
+		if e.Kind == queuewire.EndedDead {
+			r.Failure = cmp.Or(e.Reason, causes[e.Cause])
+		}
 		job, err := source.record(p.log, r.Offset)
-		if err != nil { // the success matters more than these details
+		if err != nil { // the ending matters more than these details
 			source.giveUp = nil
 			continue
 		}
@@ -98,7 +143,6 @@ func (p *Partition) resultRecords(successes []share.Success) []results.Record {
 			}
 		}
 	}
-	slices.SortStableFunc(records, func(a, b results.Record) int { return cmp.Compare(a.FinishedMillis, b.FinishedMillis) })
 	return records
 }
 
@@ -141,3 +185,5 @@ func (p *Partition) wakeEndWaiters() {
 		}
 	}
 }
+
+func hasResult(a share.Acknowledgement) bool { return a.Options.Result != nil }

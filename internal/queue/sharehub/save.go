@@ -44,11 +44,7 @@ func (p *Partition) save() {
 	p.mu.gathering.began = time.Now()
 	p.mu.gathering.until = time.Time{}
 	s := share.Save{Key: p.key, Epoch: p.epoch, Session: p.session, Number: p.mu.saves, Changes: changes}
-	if successes := p.mu.share.TakeSuccesses(); len(successes) > 0 {
-		p.saveAfterResults(s, successes)
-	} else {
-		store.Save(p.ctx, s, func(err error) { p.saved <- err })
-	}
+	store.Save(p.ctx, s, func(err error) { p.saved <- err })
 	if !p.mu.writing {
 		p.mu.writing = true
 		p.hub.wg.Go(p.awaitWrites)

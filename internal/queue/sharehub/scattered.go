@@ -176,6 +176,7 @@ func (p *Partition) acquire(now time.Time, f *Fetch, limits share.Limits, k *log
 	}
 	p.measure(now, f.Member, 0)
 	t.KeepsResults = p.mu.config.KeepsResults
+	t.StoresLocks = p.mu.config.ReplaceFor > 0 // after a crash, a running job would count as waiting, and be replaced
 	t.LossLimit = p.mu.share.LossLimit(&limits.Worker)
 	t.AckMode = p.ackMode(&t)
 	t.main = k.part(records, t.Deliveries)

@@ -31,7 +31,17 @@ var queueChangeRoutes = []route{
 func (r *request) createQueue() error {
 	topic := strings.TrimSpace(r.get("topic"))
 	q := r.queueLink(admin.Queue{Topic: topic, Group: cmp.Or(strings.TrimSpace(r.get("group")), topic)})
-	made, err := r.queues.Create(r.ctx, r.caller, queuewire.Spec{Queue: q.Queue, Mode: queuewire.OnlyCreate})
+	spec := queuewire.Spec{Queue: q.Queue, Mode: queuewire.OnlyCreate}
+	if text := strings.TrimSpace(r.get("retry-for")); text != "" {
+		period, err := units.ParseDuration(text)
+		if err == nil {
+			spec.RetryForMillis, err = setting.RetryForMillis(period, nil)
+		}
+		if err != nil {
+			return invalid("Retry for: %v", err)
+		}
+	}
+	made, err := r.queues.Create(r.ctx, r.caller, spec)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ package gateways_test
 
 import (
 	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"strings"
@@ -11,8 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/results"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
@@ -154,7 +157,7 @@ func TestJobIsNotAcknowledgedWithoutItsResult(t *testing.T) {
 		if advice := strings.Join(s.state().Advice, "\n"); !strings.Contains(advice, "not the results topic") {
 			t.Errorf("the advice is %q", advice)
 		}
-		s.refused("POST q:0:1/cancel", "", http.StatusConflict, "keep_results 0")
+		s.refused("POST q:0:0/cancel?running=true", "", http.StatusConflict, "result is still being stored")
 		s.restart()
 		s.job("GET q:0:0", "", "locked")
 		s.settle(1, "ack", first, `,"results":[{"value":1}]`, http.StatusServiceUnavailable)
@@ -167,6 +170,97 @@ func TestJobIsNotAcknowledgedWithoutItsResult(t *testing.T) {
 		s.publish(1, "partition=1", "in an added partition")
 		s.succeed("3")
 		s.wantEnding("q:1:0", queuewire.EndedWithResult, "3")
+	})
+}
+
+func TestQueueWorksOnWhileResultsCannotBeStored(t *testing.T) {
+	withAPI(t, 1, keepsResults, func(s *apiRig) {
+		s.Client = s.Connect()
+		_, err := s.Client.Admin.DeleteTopic(s.T.Context(), "results.q")
+		s.Must(err)
+		s.CreateTopic("results.q", 1)
+		for range 4 {
+			s.publish(1, "", "job")
+		}
+		running := s.take(1, "max=3&visibility=1m", 3)
+		s.settle(1, "ack", running[0], `,"results":[{"value":1}]`, http.StatusServiceUnavailable)
+		s.settle(1, "extend", running[1], "", http.StatusOK)
+		s.settle(1, "nack", running[2], "", http.StatusOK)
+		s.want(1, "POST /v1/queues/q/purge", "", http.StatusOK)
+		s.wantEnding("q:0:3", queuewire.EndedWithoutResult, "purged")
+		s.Pass(10 * time.Minute)
+		s.job("GET q:0:0", "", "locked")
+		_, err = s.Client.Admin.DeleteTopic(s.T.Context(), "results.q")
+		s.Must(err)
+		s.wantEnding("q:0:0?wait=30s", queuewire.EndedWithResult, "1")
+	})
+}
+
+func TestLastEndingCounts(t *testing.T) {
+	withAPI(t, 3, keepsResults, func(s *apiRig) {
+		s.Client = s.Connect()
+		die := func(reason string) {
+			s.settle(1, "reject", s.take(1, "wait=10s", 1)[0], `,"reason":"`+reason+`"`, http.StatusOK)
+			s.Pass(time.Second)
+		}
+		s.publish(1, "", "job")
+		die("first error")
+		s.job("POST q:0:0/retry", "", "ready")
+		s.job("POST q:0:0/cancel", "", "finished")
+		s.wantEnding("q:0:0?wait=5s", queuewire.EndedWithoutResult, "")
+
+		s.publish(1, "", "job")
+		die("second error")
+		s.want(1, "DELETE /v1/jobs/q:0:1", "", http.StatusOK)
+		s.losePower()
+		s.wantEnding("q:0:1?wait=30s", queuewire.EndedDead, "second error")
+
+		s.publish(1, "", "job")
+		die("third error")
+		s.rewind(2)
+		s.succeed(`"at last"`)
+		s.wantEnding("q:0:2?wait=5s", queuewire.EndedWithResult, "at last")
+		s.rewind(2)
+		die("fourth error")
+		s.wantEnding("q:0:2?wait=5s", queuewire.EndedDead, "fourth error")
+	})
+}
+
+func (s *apiRig) rewind(offset int64) {
+	s.T.Helper()
+	rewind := admin.Rewind{Queue: queuewire.Queue{Topic: "q", Group: "q"}, To: queuewire.Position{Kind: queuewire.AtOffset, N: offset}}
+	_, err := rewind.Run(s.T.Context(), s.Connect())
+	s.Must(err)
+}
+
+func TestDeathIsRecordedWithoutDeadLetters(t *testing.T) {
+	withAPI(t, 1, `{"partitions":1,"keep_results":"1h","max_deliveries":1,"visibility":"5s","configs":{"errors.deadletterqueue.topic.name":""}}`, func(s *apiRig) {
+		s.publish(1, "", "fails")
+		s.publish(1, "", "is lost")
+		s.settle(1, "nack", s.take(1, "", 1)[0], `,"reason":"no such user"`, http.StatusOK)
+		s.wantEnding("q:0:0", queuewire.EndedDead, "no such user")
+		late := s.take(1, "", 1)[0]
+		s.wantEnding("q:0:1?wait=30s", queuewire.EndedDead, "")
+		s.settle(1, "ack", late, "", http.StatusConflict)
+	})
+}
+
+func TestManagedConfigsOfResultsTopic(t *testing.T) {
+	withAPI(t, 1, keepsResults, func(s *apiRig) {
+		s.Client = s.Connect()
+		alter := func(name, value string) error {
+			altered, err := s.Client.Admin.AlterTopicConfigs(s.T.Context(), []kadm.AlterConfig{{Name: name, Value: &value}}, "results.q")
+			if err == nil && altered[0].Err != nil {
+				err = fmt.Errorf("%w: %s", altered[0].Err, altered[0].ErrMessage)
+			}
+			return err
+		}
+		if err := alter("retention.ms", "1000"); err == nil || !strings.Contains(err.Error(), "--keep-results") {
+			t.Errorf("a managed config: %v", err)
+		}
+		s.Must(alter("compression.type", "zstd"))
+		s.want(1, "PUT /v1/queues/q", `{"keep_results":"0s"}`, http.StatusOK)
+		s.Must(alter("retention.ms", "1000"))
 	})
 }
 

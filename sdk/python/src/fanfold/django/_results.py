@@ -102,7 +102,7 @@ def _with_history(result: TaskResult[..., Any], job: JobInfo) -> TaskResult[...,
         errors=[_task_error_of(one.error) for one in attempts if one.error],
         worker_ids=["unknown"] * job.history.omitted + [one.worker for one in attempts],
     )
-    if job.state != "dead":
+    if "dead" not in (job.state, job.ending):
         return result
     dead = JobDead(job)
     if not dead.error:  # for example, the job has expired or crashed its worker

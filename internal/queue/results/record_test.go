@@ -23,7 +23,21 @@ func TestStoredRecord(t *testing.T) {
 	}
 }
 
+// storedDeath was written at feature level 15. Release 0.7 ignores it, because it reads only the version 1.
+const storedDeath = "\x02\x22\x28" + "0123456789abcdef" + "\x00\x00\x00\x00\x00\x00\x00\x07" + "\x02\x04\x06\x08" + "\x06web\x08mail\x00" + "\x08dead\x08oops"
+
+func TestStoredDeath(t *testing.T) {
+	got := Parse([]byte(storedDeath), nil)
+	if got == nil || got.Succeeded() || got.Ending != queuewire.EndedDead || got.Failure != "oops" || got.Offset != 17 {
+		t.Fatalf("read %+v", got)
+	}
+	if written := got.AppendHeader(nil); string(written) != storedDeath {
+		t.Errorf("wrote %q", written)
+	}
+}
+
 func FuzzParse(f *testing.F) {
+	f.Add([]byte(storedDeath), []byte(nil))
 	f.Add([]byte(storedHeader), []byte("42"))
 	f.Fuzz(func(t *testing.T, header, value []byte) {
 		r := Parse(header, value)

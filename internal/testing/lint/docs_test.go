@@ -233,7 +233,7 @@ var notOurs = []string{
 	"batch.size", "cluster.local", "group.instance.id", "group.protocol", "group.version", "linger.ms", "max.poll.interval.ms", "session.timeout.ms",
 	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
-	"fanfold.priority", "fanfold.ttl",
+	"fanfold.priority", "fanfold.ttl", "fanfold.result", "fanfold.ending",
 	"job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
 	"fanfold.task", "fanfold.testing", "django.tasks", "context.attempt", // of tasks
 	"conf.d", "nginx.conf",

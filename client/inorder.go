@@ -116,8 +116,7 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHand
 	if o.Grace > 0 {
 		defer time.AfterFunc(o.Grace, stopHandlers).Stop()
 	}
-	r.end(nil, nil)
-	r.allLanes.Wait()
+	r.end(nil)
 	if failure := r.failure.Load(); failure != nil {
 		err = *failure
 	}
@@ -171,7 +170,6 @@ type reader struct {
 	failure atomic.Pointer[error] // why a lane has ended the subscription
 	slots   chan struct{}         // one is taken while a handler runs
 
-	allLanes   sync.WaitGroup // including those that the reader has given up
 	laneCount  atomic.Int32
 	membership membership
 
@@ -273,20 +271,19 @@ func (r *reader) lane(topic string, id [16]byte, number int32) *lane {
 		l.handling, l.lose = context.WithCancelCause(r.running)
 		r.mu.lanes[number] = l
 		r.laneCount.Store(int32(len(r.mu.lanes)))
-		r.allLanes.Go(l.run)
+		go l.run()
 	}
 	return l
 }
 
 // revoked ends the lanes of partitions that others get, and commits what they have done.
 func (r *reader) revoked(ctx context.Context, kafka *kgo.Client, lost map[string][]int32) {
-	// The group would remove a member that takes longer, and it would not find out until the handlers return.
 	timeout, _ := kafka.OptValue(kgo.RebalanceTimeout).(time.Duration)
-	patience, cancel := context.WithTimeout(context.Background(), timeout*5/6)
-	defer cancel()
+	done := r.membership.revoking(timeout)
 	for _, numbers := range lost {
-		r.end(numbers, patience.Done())
+		r.end(numbers)
 	}
+	done()
 	if err := kafka.CommitMarkedOffsets(ctx); err != nil && ctx.Err() == nil {
 		r.client.log.Warn("offsets were not committed, so handled messages will be redelivered", "group", r.o.Group, "cause", err)
 	}
@@ -305,8 +302,8 @@ func (r *reader) lost(ctx context.Context, kafka *kgo.Client, lost map[string][]
 	r.revoked(ctx, kafka, lost)
 }
 
-// end ends some lanes, or all of them, and waits for their handlers. Once giveUp is closed, it cancels those instead.
-func (r *reader) end(numbers []int32, giveUp <-chan struct{}) {
+// end ends some lanes, or all of them, and waits for their handlers.
+func (r *reader) end(numbers []int32) {
 	r.mu.Lock()
 	var all []*lane
 	for n, l := range r.mu.lanes {
@@ -319,14 +316,7 @@ func (r *reader) end(numbers []int32, giveUp <-chan struct{}) {
 	r.laneCount.Store(int32(len(r.mu.lanes)))
 	r.mu.Unlock()
 	for _, l := range all {
-		select {
-		case <-l.over:
-		case <-giveUp:
-		}
-		if !isClosed(l.over) {
-			r.client.log.Warn("a handler has not returned in time for a rebalance; its message will be redelivered", "topic", l.topic, "partition", l.number, "group", r.o.Group)
-			l.lose(ErrLost)
-		}
+		<-l.over
 		l.lose(nil)
 		// A pause outlasts the assignment, and the partition may come back.
 		r.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})

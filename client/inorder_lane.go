@@ -24,6 +24,11 @@ type lane struct {
 	over      chan struct{}
 	more      chan struct{}
 
+	// calling is handling, but also ends while the member may have been removed. Only run uses these.
+	calling   context.Context
+	interrupt context.CancelCauseFunc
+	checks    *time.Ticker
+
 	mu struct {
 		sync.Mutex
 		records []*kgo.Record
@@ -48,6 +53,9 @@ const (
 func bytesOf(records []*kgo.Record) (bytes int) {
 	for _, r := range records {
 		bytes += len(r.Key) + len(r.Value)
+		for _, h := range r.Headers {
+			bytes += len(h.Key) + len(h.Value)
+		}
 	}
 	return bytes
 }
@@ -124,6 +132,8 @@ func (l *lane) hasRecords() bool {
 
 func (l *lane) run() {
 	defer close(l.over)
+	l.checks = time.NewTicker(membershipCheck)
+	defer l.checks.Stop()
 	for {
 		records := l.next()
 		if records == nil || !l.handle(records) {
@@ -185,7 +195,7 @@ func (l *lane) finish(m *Message, r *kgo.Record, attempted time.Time) bool {
 	}
 }
 
-// attempt calls the handler once. It returns false if the lane ends before the handler can start, or is lost meanwhile.
+// attempt calls the handler once. It returns false if the lane ends before the handler can start.
 func (l *lane) attempt(batch []*Message) bool {
 	select {
 	case l.reader.slots <- struct{}{}:
@@ -201,14 +211,25 @@ func (l *lane) attempt(batch []*Message) bool {
 		m.in.said = nil
 		m.in.state.Store(held)
 	}
+	if l.calling == nil || l.calling.Err() != nil {
+		l.calling, l.interrupt = context.WithCancelCause(l.handling)
+	}
 	// The handler gets a goroutine of its own, because it may call runtime.Goexit.
 	over := make(chan struct{})
 	go func() {
 		defer close(over)
-		l.reader.handler(l.handling, batch)
+		l.reader.handler(l.calling, batch)
 	}()
-	<-over
-	return !errors.Is(context.Cause(l.handling), ErrLost) // the partition's offsets are no longer this member's to commit
+	for {
+		select {
+		case <-over:
+			return true
+		case <-l.checks.C:
+			if l.reader.membership.mayBeRemoved() {
+				l.interrupt(ErrLost)
+			}
+		}
+	}
 }
 
 func (l *lane) owner() *Client { return l.reader.client }

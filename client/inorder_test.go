@@ -217,13 +217,13 @@ func TestHandlerThatOutlastsARebalanceIsTold(t *testing.T) {
 			}
 			<-ctx.Done()
 			cause <- context.Cause(ctx)
-			return nil
+			return ctx.Err()
 		}, client.Options{Group: "readers"})
 	}
 	work(t, read)
 	eventually(t, "the handler starts", func() bool { return calls.Load() > 0 })
 	work(t, read)
-	seen.await(t, 2) // the message that was lost is not committed
+	seen.await(t, 2)
 	if err := <-cause; !errors.Is(err, client.ErrLost) {
 		t.Errorf("the handler's context ended with: %v", err)
 	}
@@ -245,7 +245,7 @@ func (c silentConn) Write(b []byte) (int, error) {
 func TestMemberThatIsCutOffStopsHandling(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
-	var cut atomic.Bool
+	var cut, wasCut atomic.Bool
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		return silentConn{conn, &cut}, err
@@ -253,16 +253,19 @@ func TestMemberThatIsCutOffStopsHandling(t *testing.T) {
 	c, log := loggingClient(t, []string{b.Addr()}, kgo.Dialer(dial), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(200*time.Millisecond),
 		kgo.RequestTimeoutOverhead(2*time.Second))
 	defer c.Close()
-	const count = 1000
+	const count = 10
 	publish(t, c, "events", numbered(count)...)
 	seen := newTally()
 	stop := work(t, func(ctx context.Context) error {
 		return c.SubscribeInOrder(ctx, "events", func(ctx context.Context, m *client.Message) error {
-			if m.Offset == 0 && log.count("this member waits") == 0 {
+			if !wasCut.Swap(true) {
 				cut.Store(true)
-			}
-			if cut.Load() {
-				<-time.After(50 * time.Millisecond)
+				<-ctx.Done()
+				if !errors.Is(context.Cause(ctx), client.ErrLost) {
+					t.Errorf("the handler's context ended with: %v", context.Cause(ctx))
+				}
+			} else if cut.Load() {
+				t.Errorf("message %d is handled after the session timeout", m.Offset)
 			}
 			return seen.handler(ctx, m)
 		}, client.Options{Group: "readers"})

@@ -121,7 +121,8 @@ func (s *shop) count(_ context.Context, o Order, _ *client.Message) error {
 }
 
 // keepLedger reads the orders as a stream, and keeps a running total. The total is only in memory, so each start
-// rebuilds it by replaying the topic, and then follows the new orders in a consumer group.
+// rebuilds it by replaying the topic, and then follows the new orders in a consumer group. A second shop would share
+// the partitions, and each total would then have only a part of the new orders.
 func (s *shop) keepLedger(ctx context.Context) error {
 	next := map[int32]int64{} // by partition
 	add := client.Handle(func(_ context.Context, o Order, m *client.Message) error {

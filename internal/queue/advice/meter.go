@@ -112,6 +112,7 @@ type progress struct {
 	arrivedAfter   time.Time // the unread records are known to have arrived after this time; zero: it is not known
 	behind         bool      // the committed offset was below the end offset of the previous reading
 	uncommitted    time.Time // when the first record arrived while the group had no offset; zero: none has
+	hadBacklog     bool      // a record has been seen to wait at the committed offset
 	moved          time.Time // when the committed offset last changed, or the group was not behind
 }
 
@@ -207,7 +208,11 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 		return next
 	}
 	w.sample.Ready += p.Lag
-	w.sample.Deleted += p.Deleted
+	// Most clients do not commit past trailing markers and aborted records, so deleted offsets alone prove no loss.
+	next.hadBacklog = p.Lag > 0 && p.Deleted == 0 || last.hadBacklog && p.Committed == last.committed
+	if next.hadBacklog {
+		w.sample.Deleted += p.Deleted
+	}
 	next.arrivedAfter = last.arrivedAfter
 	if last != next && last.end >= 0 && p.Committed >= last.end {
 		next.arrivedAfter = last.at

@@ -133,6 +133,23 @@ func TestBlockedPartitionOfAQuietTopic(t *testing.T) {
 	}
 }
 
+func TestOnlyADeletedBacklogIsALoss(t *testing.T) {
+	var meter Meter
+	meter.Read(&Reading{At: epoch, Partitions: []PartitionReading{
+		{Partition: 0, End: 10, Committed: 3, Lag: 7},
+		{Partition: 1, End: 10, Committed: 10}, // the offsets from 5 on are aborted records
+	}})
+	for i := range 2 {
+		s := meter.Read(&Reading{At: epoch.Add(time.Duration(i+1) * time.Minute), Partitions: []PartitionReading{
+			{Partition: 0, End: 10, Committed: 3, Deleted: 7},
+			{Partition: 1, End: 10, Committed: 5, Deleted: 5},
+		}})
+		if s.Deleted != 7 {
+			t.Errorf("%d records are reported as deleted unread, want 7", s.Deleted)
+		}
+	}
+}
+
 func TestGroupThatNeverCommits(t *testing.T) {
 	var meter Meter
 	var s Sample

@@ -387,9 +387,8 @@ func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backl
 	case u.Members == 0:
 		p.Committed, p.Lag = max(b.LogStart, 0), b.Lag(0) // all of it is unread
 	}
-	// Most clients do not commit past a trailing transaction marker, so one offset proves nothing.
-	if deleted := b.LogStart - o.Offset; u.Kind != kindShare && o.Offset >= 0 && deleted > 1 {
-		p.Deleted = deleted
+	if u.Kind != kindShare && o.Offset >= 0 {
+		p.Deleted = max(0, b.LogStart-o.Offset)
 	}
 	if r.each && p.Lag > 0 && b.Oldest >= 0 {
 		p.Oldest = time.UnixMilli(b.Oldest)

@@ -135,6 +135,10 @@ const (
 
 // behind returns an error if the group takes no records for now. The caller holds g.mu.
 func (g *Group) behind() error {
+	// No other replica would tell a node without current metadata that the topic was deleted.
+	if router := g.node.cfg.Router; len(g.mu.servers) == 1 && router != nil && router.abstains.Load() && !g.cfg.Urgent && !g.cfg.Results {
+		return protocol.Errorf(kerr.KafkaStorageError, "the node of the partition's only replica cannot write its metadata store")
+	}
 	n := len(g.mu.awaited)
 	if n < awaitedShare || g.node.awaited.Load() < mostAwaited {
 		return nil

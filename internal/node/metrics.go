@@ -71,9 +71,6 @@ func newNodeStats(reg prometheus.Registerer, n *Node) *nodeStats {
 
 // leaderless counts the cluster's partitions whose leader is not heard from.
 func (n *Node) leaderless() int {
-	if n.health.Load().Withdrawn() { // it ignores the leaders, and the other nodes report the true number
-		return 0
-	}
 	count := 0
 	for t := range n.machine.Image().Topics() {
 		for number := range t.Partitions {

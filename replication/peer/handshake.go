@@ -20,8 +20,8 @@ const (
 )
 
 // padding makes a hello or a ping need packets of full size. A link with a wrong MTU loses only those, so it would
-// otherwise carry handshakes and heartbeats, but no records.
-var padding [maxHandshakeBytes]byte
+// otherwise carry handshakes and heartbeats, but no records. It is larger than a jumbo frame.
+var padding [16 << 10]byte
 
 // greetingType is the type of a handshake message.
 type greetingType uint8

@@ -181,6 +181,9 @@ func (l *link) connect(ctx context.Context, r *route) (*conn, error) {
 		return nil, err
 	}
 	c := m.newConn(nc, l.lane, true, g)
+	if l.lane == Urgent { // a hello fits into a jumbo frame, so heartbeats must wait behind something larger
+		c.ping(padding[:])
+	}
 	if _, err := m.register(c); err != nil {
 		_ = nc.Close()
 		return nil, err

@@ -371,6 +371,7 @@ func TestPartitionIsLedAlthoughAllItsNodesAreFull(t *testing.T) {
 			}
 		}
 		c.createOn("full", full...)
+		c.createOn("alone", full[0])
 		for _, id := range full {
 			c.Node(id).disk.FailMetadata(syscall.ENOSPC)
 		}
@@ -380,6 +381,9 @@ func TestPartitionIsLedAlthoughAllItsNodesAreFull(t *testing.T) {
 			c.t.Fatal("the nodes do not abstain, so this test shows nothing")
 		}
 		c.wantPublish(quorum.Voters[1], "full")
+		if status := c.callHTTP(quorum.Voters[1], http.MethodPost, "/v1/topics/alone/messages", "job"); status != http.StatusServiceUnavailable {
+			c.t.Errorf("a publish to a single replica without current metadata gets %d", status)
+		}
 	})
 }
 

@@ -107,9 +107,10 @@ func TestHealthOverSeveralLeadersAndRestarts(t *testing.T) {
 			l.must(l.AwaitHealthy(l.ctx))
 		}
 		l.advance(2 * time.Minute)
+		l.wantHealth("failing", finding.Failing)
 		l.runJobs(1, "ack")
 		l.advance(15 * time.Second)
-		l.wantHealth("retrying")
+		l.wantHealth("failing", finding.Failing)
 	})
 }
 

@@ -351,8 +351,9 @@ func (c *conn) dispatch(h *header, payload *wire.Buffer, whole bool) {
 	m := &Message{From: c.peer, Lane: c.lane, Kind: h.kind, Payload: payload.Data, conn: c, id: h.id}
 	m.buffer.Store(payload)
 	if h.kind == control {
+		size := min(len(m.Payload), len(padding))
 		m.Release()
-		m.Reply(nil)
+		m.Reply(padding[:size])
 		return
 	}
 	handle := c.handlers(h.kind)

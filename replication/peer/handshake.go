@@ -19,10 +19,6 @@ const (
 	maxRefusalBytes = 2 << 10
 )
 
-// padding makes a hello or a ping need packets of full size. A link with a wrong MTU loses only those, so it would
-// otherwise carry handshakes and heartbeats, but no records. It is larger than a jumbo frame.
-var padding [16 << 10]byte
-
 // greetingType is the type of a handshake message.
 type greetingType uint8
 
@@ -47,7 +43,6 @@ const (
 	tagMaxFrame     = 10
 	tagText         = 11
 	tagHistory      = 12
-	tagPadding      = 13
 )
 
 // mustKnow marks a capability that the other side must have. If it does not, the connection
@@ -77,7 +72,7 @@ func appendField(b []byte, tag uint16, value []byte) []byte {
 
 // encode returns the message, or an error if it is too long for one.
 func (g *greeting) encode() ([]byte, error) {
-	b := make([]byte, handshakePrefix, maxHandshakeBytes)
+	b := make([]byte, handshakePrefix, 256)
 	switch g.typ {
 	case greetHello:
 		b = appendField(b, tagCluster, []byte(g.hello.ClusterID))
@@ -92,9 +87,6 @@ func (g *greeting) encode() ([]byte, error) {
 		b = appendField(b, tagMaxFrame, binary.BigEndian.AppendUint32(nil, uint32(g.maxFrame)))
 		if g.hello.History != "" {
 			b = appendField(b, tagHistory, []byte(g.hello.History))
-		}
-		if room := maxHandshakeBytes - len(b) - 4; room >= 0 {
-			b = appendField(b, tagPadding, padding[:room])
 		}
 	case greetOpen:
 		b = appendField(b, tagNode, binary.BigEndian.AppendUint32(nil, uint32(g.hello.NodeID)))
@@ -157,7 +149,7 @@ func parseGreeting(b []byte) (*greeting, error) {
 		value := fields[4 : 4+length]
 		fields = fields[4+length:]
 		if tag == 0 || tag > tagHistory {
-			continue // it is padding, or a later version has added it
+			continue // a later version has added it
 		}
 		if seen&(1<<tag) != 0 {
 			return nil, garbage("handshake has field %d twice", tag)

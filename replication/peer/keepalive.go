@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -29,6 +30,32 @@ const (
 )
 
 var errSilent = errors.New("nothing is heard of the peer on this connection")
+
+// padding makes a ping and its answer need packets of full size, even with jumbo frames. A link with a wrong MTU loses
+// only those, so it would otherwise carry handshakes and heartbeats, but no records.
+var padding [16 << 10]byte
+
+func (c *conn) largePing() []byte { return padding[:min(len(padding), c.maxSend, c.maxTake)] }
+
+var errLargePackets = errors.New("small packets arrive, but large ones do not; check the MTU of the network")
+
+// testPath waits until large packets have passed a new connection in both directions.
+func (c *conn) testPath(ctx context.Context) error {
+	answered := make(chan error, 1)
+	if _, err := c.send(newFrame(control, typeRequest, c.largePing(), nil), pending{done: func(_ []byte, err error) { answered <- err }}); err != nil {
+		return err
+	}
+	limit := time.NewTimer(greetTimeout)
+	defer limit.Stop()
+	select {
+	case err := <-answered:
+		return err
+	case <-limit.C:
+		return errLargePackets
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
 
 // keepAlive checks all connections until the Mesh closes.
 func (m *Mesh) keepAlive() {
@@ -75,7 +102,7 @@ func (m *Mesh) reportSilent() {
 	}
 	m.mu.RUnlock()
 	for _, urgent := range doubted {
-		urgent.ping(padding[:]) // if the link loses large packets, this lane gets stuck too, and the link counts as broken
+		urgent.ping(urgent.largePing()) // if the link loses large packets, this lane gets stuck too, and the link counts as broken
 	}
 }
 

@@ -181,11 +181,16 @@ func (l *link) connect(ctx context.Context, r *route) (*conn, error) {
 		return nil, err
 	}
 	c := m.newConn(nc, l.lane, true, g)
-	if l.lane == Urgent { // a hello fits into a jumbo frame, so heartbeats must wait behind something larger
-		c.ping(padding[:])
+	go c.run()
+	if l.lane == Urgent { // the other lanes wait for this one
+		err = c.testPath(ctx)
 	}
-	if _, err := m.register(c); err != nil {
-		_ = nc.Close()
+	if err == nil {
+		_, err = m.register(c)
+	}
+	if err != nil {
+		c.close(err)
+		<-c.done
 		return nil, err
 	}
 	return c, nil
@@ -206,7 +211,6 @@ func (l *link) check(h Hello) error {
 func (l *link) serve(ctx context.Context, c *conn, r *route) {
 	stop := context.AfterFunc(ctx, func() { c.close(errClosing) })
 	defer stop()
-	go c.run()
 	if l.lane == Urgent {
 		l.awaitBulk(ctx, c)
 	}

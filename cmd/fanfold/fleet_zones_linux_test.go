@@ -195,7 +195,9 @@ func TestRoundTripsBetweenNodes(t *testing.T) {
 				})
 				count("publish", func() { post(node, "topics/"+queue+"/messages", "job") })
 				count("take", func() { taken = post(node, "queues/"+queue+"/take?wait=10s", "") })
-				count("ack", func() { post(node, "queues/"+queue+"/ack", fmt.Sprintf(`{"receipts": [%q]}`, taken.Messages[0].Receipt)) })
+				count("ack", func() {
+					post(node, "queues/"+queue+"/ack", fmt.Sprintf(`{"receipts": [%q]}`, taken.Messages[0].Receipt))
+				})
 				count("publish with deduplication", func() { post(node, fmt.Sprintf("topics/unique-%d/messages?id=%s-%d", leader, place, n), "job") })
 			}
 			for operation, trips := range quickest {

@@ -22,7 +22,7 @@ for (const [name, code, end, acks, nacks] of [
     await soon(() => of("take").length > 1);
     await queue.close();
     assert.deepEqual([acked(), of("nack").length], [acks, nacks]);
-    assert.equal(warnings.some((text) => text.includes("job a is not acknowledged")), name === "reads its signal");
+    assert.equal(warnings.some((text) => text.includes("job a is not acknowledged")), name === "reads its signal" && code === "lease_ended");
   });
 }
 

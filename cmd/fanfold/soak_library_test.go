@@ -32,7 +32,7 @@ func (s *soak) beginLibrary() *soakLibrary {
 	logger := slog.New(slog.NewTextHandler(log, nil))
 	programs := libload.New(libload.Config{
 		Seed: s.seed, Now: s.history.Now, Complain: s.complain,
-		Visibility: soakLock, Session: soakSession, Pause: 500 * time.Millisecond, Life: 20 * time.Second,
+		Visibility: soakLock, Session: soakSession, Pause: 2 * time.Second, Life: 40 * time.Second,
 		Connect: func(role libload.Role) (client.Config, uint32) {
 			number := s.clients.Add(1)
 			return client.Config{

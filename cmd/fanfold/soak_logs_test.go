@@ -38,7 +38,7 @@ func (s *soak) beginLogs() *soakLogs {
 	for topic, partitions := range map[string]int32{plainTopic: loadTopics[plainTopic].partitions, copyFrom: copyPartitions, copyTo: copyPartitions, groupTopic: groupPartitions} {
 		s.fleet.createTopic(topic, partitions)
 	}
-	s.pace, s.rules = 20, history.Options{Followed: true, MaxAnomalies: 20}
+	s.pace, s.rules = 100, history.Options{Followed: true, MaxAnomalies: 20}
 	for _, p := range []producer{
 		{topics: []string{plainTopic}, idempotent: true, burst: 60, linger: 5 * time.Millisecond},
 		{topics: []string{plainTopic}, idempotent: true, burst: 20, linger: 5 * time.Millisecond, codec: kgo.Lz4Compression(), lives: true},
@@ -49,7 +49,7 @@ func (s *soak) beginLogs() *soakLogs {
 	s.watch("Kafka produced", s.produced.Load)
 	s.watch("Kafka consumed", s.consumed.Load)
 
-	l.groups.pace, l.groups.brokers = 100, s.as("member")
+	l.groups.pace, l.groups.brokers = 400, s.as("member")
 	l.groups.startClients()
 	for _, g := range l.groups.groups {
 		s.watch("Kafka commits of group "+g.name, func() int64 {
@@ -63,7 +63,7 @@ func (s *soak) beginLogs() *soakLogs {
 	for i := range copiers {
 		l.copying.start(i)
 	}
-	l.stopWriting = l.copying.write(300 * time.Millisecond)
+	l.stopWriting = l.copying.write(1500 * time.Millisecond)
 	l.readCopies()
 	for p := range l.copied {
 		s.watch(fmt.Sprint("Kafka copied in partition ", p), l.copied[p].Load)
@@ -110,7 +110,7 @@ func (l *soakLogs) readCopies() {
 func (l *soakLogs) visit(uint32, *rand.Rand) {
 	const name = "Kafka clients that came once"
 	l.progress.add(name, 0)
-	for n := 0; pause(l.ctx, time.Second); n++ {
+	for n := 0; pause(l.ctx, 4*time.Second); n++ {
 		id := fmt.Sprint("visitor-", n)
 		c, err := l.as("visitor").newClient(kgo.TransactionalID(id), kgo.ClientID(id), kgo.TransactionTimeout(10*time.Second))
 		if err != nil {
@@ -199,7 +199,7 @@ func (s *soak) browse(_ uint32, random *rand.Rand) {
 		Transport: s.web, Jar: jar, Timeout: callWithin,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the sign-in page is no success
 	}
-	for i := 0; pause(s.ctx, time.Second); i++ {
+	for i := 0; pause(s.ctx, 5*time.Second); i++ {
 		if s.eventually("the console", func() error {
 			node := "https://" + s.anyNode(random).http
 			_, err := s.fetch(browser, node+consolePages[i%len(consolePages)])

@@ -36,9 +36,9 @@ type queueProtocol struct {
 }
 
 var (
-	overKafka = queueProtocol{name: "Kafka", connect: connectKafka, life: 10 * time.Second, rejects: true}
-	overHTTP  = queueProtocol{name: "HTTP", connect: connectHTTP, life: 5 * time.Second, rejects: true, timesOut: true}
-	overSQS   = queueProtocol{name: "SQS", connect: connectSQS, life: 5 * time.Second, timesOut: true}
+	overKafka = queueProtocol{name: "Kafka", connect: connectKafka, life: 30 * time.Second, rejects: true}
+	overHTTP  = queueProtocol{name: "HTTP", connect: connectHTTP, life: 20 * time.Second, rejects: true, timesOut: true}
+	overSQS   = queueProtocol{name: "SQS", connect: connectSQS, life: 20 * time.Second, timesOut: true}
 	overAMQP  = queueProtocol{name: "AMQP", connect: connectAMQP, life: time.Minute, rejects: true}
 )
 

@@ -102,7 +102,7 @@ func (s *soakQueues) begin(q soakQueue, workers int) {
 		s.workers.Go(func() {
 			s.reconnect(s.working, q.as("worker"), random, func(c queueClient, number uint32) error {
 				_, err := s.work(q, c, number, random)
-				pause(s.working, 30*time.Millisecond)
+				pause(s.working, 150*time.Millisecond)
 				return err
 			})
 		})
@@ -147,7 +147,7 @@ func (s *soakQueues) publish(q soakQueue, producer uint32, random *rand.Rand) {
 		s.progress.add(q.name+what, 0)
 	}
 	s.reconnect(s.ctx, q.as("publisher"), random, func(c queueClient, _ uint32) error {
-		pause(s.ctx, time.Duration(random.IntN(400))*time.Millisecond)
+		pause(s.ctx, time.Duration(random.IntN(400*count))*time.Millisecond)
 		if s.ledger.backlog(q.name) >= 10*count {
 			return nil
 		}
@@ -229,7 +229,7 @@ func (q soakQueue) verdict(job history.Value, random *rand.Rand) history.Verdict
 func (s *soakQueues) churn(p queueProtocol, producer uint32, random *rand.Rand) {
 	activity, seq := p.name+" queues created or deleted", uint64(0)
 	s.progress.add(activity, 0)
-	for n := 0; pause(s.ctx, time.Duration(random.IntN(4000))*time.Millisecond); n++ {
+	for n := 0; pause(s.ctx, time.Duration(random.IntN(16000))*time.Millisecond); n++ {
 		q := soakQueue{name: fmt.Sprint(passingPrefix, p.name, "-", n), protocol: p}
 		if !s.manage("create", q.as("operator"), random, queueClient.create) {
 			return

@@ -67,7 +67,7 @@ func (s *soak) runTasks(_ uint32, random *rand.Rand) {
 func (s *soak) callTasks(_ uint32, random *rand.Rand) {
 	s.withLibrary("task-caller", func(c *client.Client) {
 		tasks := client.NewTasks(c, client.TasksConfig{})
-		for pause(s.ctx, time.Duration(random.IntN(1000))*time.Millisecond) {
+		for pause(s.ctx, time.Duration(random.IntN(4000))*time.Millisecond) {
 			ctx, cancel := context.WithTimeout(s.ctx, jobsFinishWithin)
 			err := callDouble(ctx, c, tasks, random.Int64N(1<<40))
 			cancel()

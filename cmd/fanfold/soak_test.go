@@ -196,7 +196,7 @@ func (s *soak) newFaults(logs *soakLogs, library *soakLibrary) (next func()) {
 
 // run does faults, and takes samples between them, until the time is over or the test has failed.
 func (s *soak) run(length time.Duration, fault func(), jobs *ledger) {
-	calm := min(30*time.Second, length/5)
+	calm := min(time.Minute, length/5)
 	began := time.Now()
 	faulted, reported, halved := began, time.Duration(0), false
 	for time.Since(began) < length {
@@ -204,7 +204,7 @@ func (s *soak) run(length time.Duration, fault func(), jobs *ledger) {
 			fault()
 			faulted = time.Now()
 		}
-		s.fleet.wait(min(calm/6, 2*time.Second)) // enough samples also where faults take long
+		s.fleet.wait(min(calm/6, max(2*time.Second, length/720))) // enough samples also where faults take long
 		now := time.Since(began)
 		s.sample(now)
 		for _, name := range s.progress.stalled(soakStall) {

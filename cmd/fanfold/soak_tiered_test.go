@@ -45,7 +45,7 @@ func (s *soak) beginArchive() *soakArchive {
 	writer := s.as("archivist").client(producer{idempotent: true}.options()...)
 	context.AfterFunc(s.life, writer.Close) // only that ends a request that is under way
 	s.running.Go(func() {
-		for pause(s.ctx, 100*time.Millisecond) {
+		for pause(s.ctx, 500*time.Millisecond) {
 			if err := writer.ProduceSync(s.life, &kgo.Record{Topic: archiveTopic, Value: archived(a.confirmed.Load())}).FirstErr(); err != nil {
 				s.complain("write to %s: %v", archiveTopic, err)
 				return

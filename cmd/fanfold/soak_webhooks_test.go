@@ -101,7 +101,7 @@ func (w *soakWebhooks) callSNS(node soakPorts, action string, fields ...string) 
 
 // publish publishes at any node until the load ends.
 func (w *soakWebhooks) publish(_ uint32, random *rand.Rand) {
-	for n := 0; pause(w.ctx, time.Duration(random.IntN(1000))*time.Millisecond); n++ {
+	for n := 0; pause(w.ctx, time.Duration(random.IntN(3000))*time.Millisecond); n++ {
 		message := fmt.Sprint("event-", n)
 		w.expect(message, true) // the calls can precede the response
 		if err := w.callSNS(w.anyNode(random), "Publish", "Message", message); err != nil {

@@ -81,6 +81,29 @@ func MetadataIndex(fsys vfs.FS, dir string) (index, term uint64, err error) {
 	return last.index, last.term, store.Close()
 }
 
+// replayMetadata implements raftextra.ReplayMetadata.
+func replayMetadata(dir string, machine MetadataMachine) error {
+	store, last, err := openStopped(vfs.OS, dir)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	snapshot, found, err := (&snapshotStore{fs: vfs.OS, dir: dir}).load()
+	if err == nil && found {
+		err = machine.Restore(snapshot.state)
+	}
+	for index := snapshot.index + 1; err == nil && index <= last.index; index++ {
+		var entry raft.Log
+		if err = store.GetLog(index, &entry); err == nil && entry.Type == raft.LogCommand {
+			machine.Apply(index, entry.Data)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("metadata in %s: %w", dir, err)
+	}
+	return nil
+}
+
 // openStopped opens the metadata of a node that is stopped.
 func openStopped(fsys vfs.FS, dir string) (MetadataStore, logPosition, error) {
 	has, err := HasMetadata(fsys, dir)

@@ -15,7 +15,7 @@ import (
 )
 
 func newClusterRecover(a *app) *cobra.Command {
-	var execute, metadata, anew bool
+	var execute, metadata, anew, force bool
 	var dataDir string
 	cmd := &cobra.Command{
 		Use:   "recover [TOPIC[:PARTITIONS]...]",
@@ -34,11 +34,11 @@ __consumer_offsets, that loses committed offsets. The flag is refused if a node
 with a replica was seen in the last 30 seconds, because that node may only be
 restarting.
 
-If the cluster metadata has lost its majority, stop a surviving node and run the
-command there with --metadata and --data-dir. Choose the node with the highest
-term and, among those, the highest entry. Changes to topics, configs and nodes
-that this node lacks are lost. Never start the lost nodes again with their old
-data.`,
+If the cluster metadata has lost its majority, stop the surviving nodes and run
+the command on one of them with --metadata and --data-dir. Choose the node with
+the highest term and, among those, the highest entry. Changes to topics, configs
+and nodes that this node lacks are lost. The command refuses while another node
+accepts connections. Never start the lost nodes again with their old data.`,
 		Example: `  fanfold cluster recover                               # all that is lost, and what to do
   fanfold cluster recover --execute
   fanfold cluster recover orders:3,5 --execute
@@ -52,13 +52,16 @@ data.`,
 	flags.BoolVar(&anew, "lose-all-records", false, "recreate partitions that have no surviving replica as empty partitions")
 	flags.BoolVar(&metadata, "metadata", false, "recover the cluster's metadata, from a stopped node's data directory")
 	flags.StringVar(&dataDir, "data-dir", "", "`DIR` of the stopped node, with --metadata")
+	flags.BoolVar(&force, "force", false, "with --metadata, proceed although another node's address accepts connections, as a proxy may")
 	isJSON := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case metadata && (dataDir == "" || anew || len(args) > 0):
 			return usagef("--metadata needs --data-dir DIR, and takes no topics")
 		case metadata:
-			return a.recoverMetadata(dataDir, execute, isJSON())
+			return a.recoverMetadata(cmd.Context(), dataDir, execute, force, isJSON())
+		case force:
+			return usagef("--force is only for --metadata: stop the nodes that still respond instead")
 		case dataDir != "":
 			return usagef("--data-dir is only for --metadata: partitions are recovered by the running cluster")
 		}
@@ -79,10 +82,27 @@ type recoveredMetadata struct {
 	Recovered bool `json:"recovered"`
 }
 
-func (a *app) recoverMetadata(dir string, execute, asJSON bool) error {
-	m, err := node.LookAtMetadata(dir, execute)
+func (a *app) recoverMetadata(ctx context.Context, dir string, execute, force, asJSON bool) error {
+	m, err := node.LookAtMetadata(dir, false)
 	if err != nil {
 		return err
+	}
+	var running []node.RunningNode
+	if !force {
+		if running, err = node.OthersRunning(ctx, dir, m.NodeID); err != nil {
+			return err
+		}
+	}
+	if execute {
+		if len(running) > 0 {
+			return fmt.Errorf("nothing was changed, because %s", stillRunningText(running))
+		}
+		if m, err = node.LookAtMetadata(dir, true); err != nil {
+			return err
+		}
+	}
+	if len(running) > 0 {
+		fmt.Fprintf(a.stderr, "warning: %s\n", stillRunningText(running))
 	}
 	if asJSON {
 		return a.writeJSON(recoveredMetadata{m, execute})
@@ -91,9 +111,20 @@ func (a *app) recoverMetadata(dir string, execute, asJSON bool) error {
 	if execute {
 		fmt.Fprintf(a.stdout, "This is now the cluster's metadata, and node %d is its only voter. Start this node, then\nthe other surviving nodes, and then recover the partitions: fanfold cluster recover\n", m.NodeID)
 	} else {
-		fmt.Fprintln(a.stdout, "Nothing was changed. Compare these numbers with those of the other surviving nodes. With --execute,\nthis copy becomes the cluster's metadata, and any change that it lacks is lost.\nFirst run fanfold cluster status against each other node: if the cluster works there, this node is only cut off.")
+		fmt.Fprintln(a.stdout, "Nothing was changed. Compare these numbers with those of the other surviving nodes. With --execute,\nthis copy becomes the cluster's metadata, and any change that it lacks is lost.")
 	}
 	return nil
+}
+
+// stillRunningText explains why the metadata must not be recovered yet.
+func stillRunningText(running []node.RunningNode) string {
+	ids := make([]int32, len(running))
+	for i, n := range running {
+		ids[i] = n.ID
+	}
+	return fmt.Sprintf("%s still running. If the cluster works there (fanfold cluster status --brokers %s), this node is only cut off, "+
+		"so repair its network and start it again. Otherwise stop all nodes first. If only a proxy accepts connections at that address, add --force",
+		admin.AreNodes(ids), running[0].Address)
 }
 
 func (a *app) recoverPartitions(ctx context.Context, c *admin.Client, specs []admin.TopicSpec, anew, execute, asJSON bool) error {

@@ -115,6 +115,9 @@ func (e *handshakeError) Error() string {
 		return fmt.Sprintf("its certificate is not trusted: %v; pass its CA certificate with --tls-ca", unknown.Err)
 	case errors.As(e.err, &plain):
 		return "this port does not use TLS; remove the TLS settings (such as --tls-ca), or connect to a TLS port"
+	case errors.Is(e.err, context.DeadlineExceeded):
+		// A node listens from its start, but responds only once it has the cluster's metadata.
+		return "it accepted the connection but did not complete the TLS handshake in time; it may be frozen, or starting and waiting for a majority of the nodes, so check its log"
 	}
 	return "TLS: " + e.err.Error()
 }

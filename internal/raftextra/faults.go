@@ -50,12 +50,15 @@ type Metadata interface {
 	Hangs() bool
 }
 
-// Package replication sets OfNode and OfMetadata, and package peer sets Reconnect.
+// Package peer sets Reconnect, and package replication sets the others.
 var (
 	// OfNode returns the calls of a *replication.Node.
 	OfNode func(node any) Node
 	// OfMetadata returns the calls of a *replication.MetadataGroup.
 	OfMetadata func(group any) Metadata
+	// ReplayMetadata passes the metadata in a stopped node's directory to a replication.MetadataMachine, including the
+	// commands that may not be committed.
+	ReplayMetadata func(dir string, machine any) error
 	// Reconnect closes all connections of a *peer.Mesh, which then opens new ones.
 	Reconnect func(mesh any)
 )

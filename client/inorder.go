@@ -104,7 +104,7 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHand
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
-	defer r.kafka.CloseAllowingRebalance()
+	defer r.kafka.Close()
 	watched := make(chan error, 1)
 	go func() {
 		defer stop()
@@ -133,7 +133,6 @@ func (r *reader) kafkaOptions(topic string) []kgo.Opt {
 	options := []kgo.Opt{
 		kgo.ConsumerGroup(r.o.Group),
 		kgo.ConsumeTopics(topic),
-		kgo.BlockRebalanceOnPoll(),
 		kgo.AutoCommitMarks(),
 		kgo.AutoCommitInterval(time.Second),
 		kgo.KeepControlRecords(), // so that the group commits past the last transaction marker, and has no lag
@@ -176,7 +175,9 @@ type reader struct {
 	mu struct {
 		sync.Mutex
 		lanes map[int32]*lane
-		next  map[int32]int64 // the offset that each partition should continue with; negative: any
+		next  map[int32]int64 // the partitions of this member, and the offsets that they should continue with; negative: any
+		// endPoll interrupts the running poll, and waits until its records are in their lanes. It is nil before the first poll.
+		endPoll func()
 	}
 }
 
@@ -214,43 +215,68 @@ func (r *reader) watchTopic(ctx context.Context, topic string) error {
 	}
 }
 
-// read passes on what comes until ctx ends, or the brokers refuse it.
+// read passes on what comes until ctx ends, or the brokers refuse it. It keeps polling while a revocation waits for a
+// handler, so that the member's other partitions continue.
 func (r *reader) read(ctx context.Context) error {
-	for {
-		fetches := r.kafka.PollFetches(ctx)
-		if ctx.Err() != nil {
-			r.kafka.AllowRebalance()
-			return nil
+	for ctx.Err() == nil {
+		if err := r.poll(ctx); err != nil {
+			return err
 		}
-		for _, e := range fetches.Errors() {
-			if droppedFromGroup(e.Err) {
-				r.client.log.Warn("this member was removed from its group; rejoining", "group", r.o.Group, "cause", e.Err)
-				continue
-			}
-			if k := (*kerr.Error)(nil); errors.As(e.Err, &k) && !k.Retriable && !r.client.rotation.awaits(e.Err) {
-				r.kafka.AllowRebalance()
-				if k == kerr.InconsistentGroupProtocol {
-					return fmt.Errorf("read as consumer group %s: its members use assignors that this client lacks (match them with kgo.Balancers in Config.Options), "+
-						"or a queue or another kind of group has that name (choose another with Options.Group): %w", r.o.Group, e.Err)
-				}
-				return fmt.Errorf("read as consumer group %s: %w", r.o.Group, withRight(e.Err, "read", e.Topic, r.o.Group))
-			}
-			if errors.As(e.Err, new(*kgo.ErrGroupSession)) {
-				r.client.log.Warn(groupUnreached, "group", r.o.Group, "cause", e.Err)
-				continue
-			}
-			r.client.log.Warn("a partition cannot be read now", "topic", e.Topic, "partition", e.Partition, "cause", e.Err)
-		}
-		fetches.EachTopic(func(t kgo.FetchTopic) {
-			for _, p := range t.Partitions {
-				if len(p.Records) > 0 {
-					r.warnOfRemoved(t.Topic, &p)
-					r.lane(t.Topic, t.TopicID, p.Partition).put(p.Records)
-				}
-			}
-		})
-		r.kafka.AllowRebalance() // no partition is taken away between the poll and its lane
 	}
+	return nil
+}
+
+func (r *reader) poll(ctx context.Context) error {
+	polling, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	over := make(chan struct{})
+	defer close(over)
+	r.mu.Lock()
+	r.mu.endPoll = func() {
+		interrupt()
+		<-over
+	}
+	r.mu.Unlock()
+	fetches := r.kafka.PollFetches(polling)
+	if ctx.Err() != nil {
+		return nil //nolint:nilerr // the subscription has ended
+	}
+	for _, e := range fetches.Errors() {
+		if err := r.fetchFailed(e); err != nil {
+			return err
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fetches.EachTopic(func(t kgo.FetchTopic) {
+		for _, p := range t.Partitions {
+			if _, owned := r.mu.next[p.Partition]; owned && len(p.Records) > 0 { // it may have been revoked since the poll
+				r.warnOfRemoved(t.Topic, &p)
+				r.lane(t.Topic, t.TopicID, p.Partition).put(p.Records)
+			}
+		}
+	})
+	return nil
+}
+
+// fetchFailed logs an error of a poll, or returns it if it ends the subscription.
+func (r *reader) fetchFailed(e kgo.FetchError) error {
+	refusal, refused := errors.AsType[*kerr.Error](e.Err)
+	switch {
+	case e.Topic == "" && errors.Is(e.Err, context.Canceled): // by endPoll
+	case droppedFromGroup(e.Err):
+		r.client.log.Warn("this member was removed from its group; rejoining", "group", r.o.Group, "cause", e.Err)
+	case refusal == kerr.InconsistentGroupProtocol:
+		return fmt.Errorf("read as consumer group %s: its members use assignors that this client lacks (match them with kgo.Balancers in Config.Options), "+
+			"or a queue or another kind of group has that name (choose another with Options.Group): %w", r.o.Group, e.Err)
+	case refused && !refusal.Retriable && !r.client.rotation.awaits(e.Err):
+		return fmt.Errorf("read as consumer group %s: %w", r.o.Group, withRight(e.Err, "read", e.Topic, r.o.Group))
+	case errors.As(e.Err, new(*kgo.ErrGroupSession)):
+		r.client.log.Warn(groupUnreached, "group", r.o.Group, "cause", e.Err)
+	default:
+		r.client.log.Warn("a partition cannot be read now", "topic", e.Topic, "partition", e.Partition, "cause", e.Err)
+	}
+	return nil
 }
 
 // droppedFromGroup reports whether the coordinator has missed a member, for example during a break of the
@@ -260,10 +286,8 @@ func droppedFromGroup(err error) bool {
 		errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.FencedMemberEpoch)
 }
 
-// lane returns that of a partition.
+// lane returns the lane of a partition. The caller holds mu.
 func (r *reader) lane(topic string, id [16]byte, number int32) *lane {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	l := r.mu.lanes[number]
 	if l == nil {
 		l = &lane{reader: r, topic: topic, idOfTopic: id, number: number, over: make(chan struct{}), more: make(chan struct{}, 1)}
@@ -305,6 +329,9 @@ func (r *reader) lost(ctx context.Context, kafka *kgo.Client, lost map[string][]
 // end ends some lanes, or all of them, and waits for their handlers.
 func (r *reader) end(numbers []int32) {
 	r.mu.Lock()
+	for _, n := range numbers {
+		delete(r.mu.next, n)
+	}
 	var all []*lane
 	for n, l := range r.mu.lanes {
 		if numbers == nil || slices.Contains(numbers, n) {

@@ -71,6 +71,13 @@ const atOldest = -2
 // retention has passed it, the member commits where it really begins. Otherwise the brokers would not know the lag of
 // a member that is stuck at its first message.
 func (r *reader) assigned(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	// The running poll may hold records from when this member last had these partitions. They must be dropped first.
+	r.mu.Lock()
+	endPoll := r.mu.endPoll
+	r.mu.Unlock()
+	if endPoll != nil {
+		endPoll()
+	}
 	for topic, partitions := range offsets {
 		// An outage of one partition must not hold up the others, so those without a response are left as they are.
 		listing, cancel := context.WithTimeout(ctx, closeWithin)
@@ -139,15 +146,13 @@ func (r *reader) commitAsMember(ctx context.Context, topic string, offsets map[i
 }
 
 // warnOfRemoved logs the offsets that retention has removed before a fetch reached them. franz-go resumes at the start
-// of the log without returning an error.
+// of the log without returning an error. The caller holds mu.
 func (r *reader) warnOfRemoved(topic string, p *kgo.FetchPartition) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	next, known := r.mu.next[p.Partition]
+	next := r.mu.next[p.Partition]
 	r.mu.next[p.Partition] = p.Records[len(p.Records)-1].Offset + 1
 	// Compaction and aborted transactions leave gaps too, but not below the start of the log.
 	removed := min(p.LogStartOffset, p.Records[0].Offset) - next
-	if known && next >= 0 && removed > 0 {
+	if next >= 0 && removed > 0 {
 		r.client.log.Warn(removedUnread, "topic", topic, "group", r.o.Group, "partition", p.Partition, "offset", next, "count", removed)
 	}
 }

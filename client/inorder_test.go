@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -274,4 +275,50 @@ func TestMemberThatIsCutOffStopsHandling(t *testing.T) {
 	cut.Store(false)
 	seen.await(t, count)
 	stop()
+}
+
+// The partitions that a member keeps continue while a revocation waits for a slow handler.
+func TestSlowHandlerInARebalanceHoldsUpOnlyItsPartition(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c, open := gatedClient(t, b, kgo.HeartbeatInterval(50*time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	open()
+	must(t, c.CreateTopic(t.Context(), "events", client.TopicOptions{Partitions: 2}))
+	write := func(partition int32, value string) {
+		must(t, c.Kafka().ProduceSync(t.Context(), &kgo.Record{Topic: "events", Partition: partition, Value: []byte(value)}).FirstErr())
+	}
+	release := []chan struct{}{make(chan struct{}), make(chan struct{})}
+	var blocked atomic.Int32
+	seen := newTally()
+	read := func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", func(ctx context.Context, m *client.Message) error {
+			if string(m.Value) != "slow" {
+				return seen.handler(ctx, m)
+			}
+			blocked.Add(1)
+			select {
+			case <-release[m.Partition]:
+			case <-ctx.Done():
+				t.Errorf("the handler of partition %d was stopped: %v", m.Partition, context.Cause(ctx))
+			}
+			return nil
+		}, client.Options{Group: "readers", Concurrency: 2})
+	}
+	write(0, "slow")
+	write(1, "slow")
+	work(t, read)
+	eventually(t, "both handlers start", func() bool { return blocked.Load() == 2 })
+	work(t, read)
+	var kept []int32
+	eventually(t, "the first member is told to give up a partition", func() bool {
+		groups, err := kadm.NewClient(c.Kafka()).DescribeGroups(t.Context(), "readers")
+		kept = slices.Collect(maps.Keys(groups.AssignedPartitions()["events"]))
+		return err == nil && len(groups["readers"].Members) == 2 && groups["readers"].State == "Stable" && len(kept) == 1
+	})
+	defer close(release[1-kept[0]])
+	close(release[kept[0]])
+	for i := range 3 { // the first may have come with a poll from before the revocation
+		write(kept[0], fmt.Sprint(i))
+		seen.await(t, i+1)
+	}
 }

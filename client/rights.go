@@ -8,7 +8,7 @@ import (
 )
 
 // rolesWith names the roles of `fanfold acl add` that allow an operation.
-var rolesWith = map[string]string{"read": " (the worker or consumer role)", "write": " (the producer role)"}
+var rolesWith = map[string]string{"read": " (the worker or consumer role)", "write": " (the producer role)", "create": " (the operator role)"}
 
 // withRight adds the missing permission to an authorization error. Many responses have only an error code, and franz-go
 // drops the text of others. operation is the operation that was attempted on the topic.

@@ -30,7 +30,7 @@ type TopicOptions struct {
 // changes nothing, and logs where the topic differs from the options.
 func (c *Client) CreateTopic(ctx context.Context, topic string, options TopicOptions) error {
 	if err := c.makeTopic(ctx, topic, &options); err != nil {
-		return fmt.Errorf("create topic %s: %w", topic, c.dials.explain(err))
+		return fmt.Errorf("create topic %s: %w", topic, withRight(c.dials.explain(err), "create", topic, ""))
 	}
 	return nil
 }

@@ -150,10 +150,13 @@ func lagText(g *admin.Group) string {
 			text += ", the oldest " + units.FormatAge(*g.LagMillis) + " old"
 		}
 	}
-	if unknown > 0 {
-		text += fmt.Sprintf("; not known of %s", units.Plural(unknown, "partition"))
+	switch {
+	case unknown == 0:
+		return text
+	case behind == 0:
+		return "unknown in " + units.Plural(unknown, "partition")
 	}
-	return text
+	return text + "; unknown in " + units.Plural(unknown, "partition")
 }
 
 func (a *app) writeMembers(out io.Writer, g *admin.Group) error {

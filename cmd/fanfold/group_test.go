@@ -443,10 +443,10 @@ func TestLagText(t *testing.T) {
 	for want, g := range map[string]admin.Group{
 		"-":    {},
 		"none": {Partitions: []admin.GroupPartition{{Lag: n(0)}}},
-		"5 records on 2 partitions, the oldest 2s old; not known of 1 partition": {
+		"5 records on 2 partitions, the oldest 2s old; unknown in 1 partition": {
 			Lag: 5, LagMillis: n(2000), Partitions: []admin.GroupPartition{{Lag: n(3)}, {Lag: n(2)}, {Lag: n(0)}, {}},
 		},
-		"none; not known of 1 partition": {Partitions: []admin.GroupPartition{{}}},
+		"unknown in 1 partition": {Partitions: []admin.GroupPartition{{}}},
 	} {
 		if got := lagText(&g); got != want {
 			t.Errorf("%q, want %q", got, want)

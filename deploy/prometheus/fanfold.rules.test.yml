@@ -166,6 +166,7 @@ tests:
       - {series: 'process_max_fds{job="fanfold", instance="a"}', values: "1000x400"}
       - {series: 'fanfold_consumergroup_lag_seconds{job="fanfold", instance="a", consumergroup="g", topic="t", partition="0"}', values: "3600x400"}
       - {series: 'kafka_consumergroup_current_offset_sum{job="fanfold", instance="a", consumergroup="g", topic="t"}', values: "60x400"}
+      - {series: 'fanfold_group_partitions_never_committed{job="fanfold", instance="a", group="l", type="classic"}', values: "4x400"}
       - {series: 'fanfold_mirror_behind_seconds{job="fanfold", instance="a", topic="t"}', values: "0+60x400"}
       - {series: 'fanfold_mirror_problems{job="fanfold", instance="a", topic="t"}', values: "1x400"}
       - {series: 'fanfold_mirror_lost_records_total{job="fanfold", instance="a", topic="t"}', values: "0+1x400"}
@@ -203,4 +204,5 @@ tests:
           - {labels: '{alertname="FanfoldConsumersStuck"}', value: 1}
           - {labels: '{alertname="FanfoldQueueStalled"}', value: 1}
           - {labels: '{alertname="FanfoldTooManyConsumers"}', value: 1}
+          - {labels: '{alertname="FanfoldGroupNotCommitting"}', value: 1}
           - {labels: '{alertname="FanfoldGroupLagUnknown"}', value: 1}

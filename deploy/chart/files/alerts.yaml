@@ -322,6 +322,15 @@ groups:
           summary: "Group {{ $labels.group }} has more consumers than it needs"
           description: "fanfold group advise {{ $labels.group }} shows how many are enough."
 
+      # Such a group has no lag, so FanfoldGroupBehind cannot fire. Exclude groups that are meant not to commit.
+      - alert: FanfoldGroupNotCommitting
+        expr: max by (job, namespace, group) (fanfold_group_partitions_never_committed{job="fanfold"}) > 0
+        for: 20m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Group {{ $labels.group }} has never committed an offset in {{ $value }} partitions that have new records"
+          description: "Its consumers may hang at their first record. fanfold group describe {{ $labels.group }} lists them."
+
       - alert: FanfoldGroupLagUnknown
         expr: kafka_consumergroup_current_offset_sum{job="fanfold"} unless kafka_consumergroup_lag_sum{job="fanfold"}
         for: 15m

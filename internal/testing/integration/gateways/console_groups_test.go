@@ -48,6 +48,22 @@ func TestResetCommitsWhatThePreviewHasShown(t *testing.T) {
 	b.get("/group"+name).want(http.StatusNotFound, "does not exist")
 }
 
+func TestLagOfAGroupThatHasNeverCommittedIsUnknown(t *testing.T) {
+	t.Parallel()
+	site := startSecuredConsole(t)
+	site.topicWith("unread", numberedRecords(3)...)
+	options := append(site.admin.Opts(), kgo.ConsumerGroup("hangs"), kgo.ConsumeTopics("unread"), kgo.DisableAutoCommit())
+	member, err := kgo.NewClient(options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer member.Close()
+	if err := member.PollRecords(t.Context(), 1).Err(); err != nil {
+		t.Fatal(err)
+	}
+	site.browser("admin").get("/group?name=hangs").want(http.StatusOK, "Lag in records</dt><dd>unknown<", "Lag in time</dt><dd>unknown<")
+}
+
 func TestGroupPagesNeedRights(t *testing.T) {
 	t.Parallel()
 	site := startSecuredConsole(t)

@@ -83,6 +83,21 @@ def freeze():
         ctypes.PyDLL(None).sleep(300)  # holds the GIL
 
 @tasks.task(queue="q")
+def compute():
+    note("compute")
+    ctypes.PyDLL(None).sleep(13)  # longer than a child may be frozen beside other jobs
+    note("computed")
+
+@tasks.task(queue="q")
+def stall():
+    try:
+        note("stall")
+        with open("pipe") as pipe:  # it blocks until the test opens the other end
+            note("resumed", read=pipe.read())
+    finally:
+        note("unwound")
+
+@tasks.task(queue="q")
 async def block_loop():
     note("block")
     wait_for("unblock")
@@ -491,6 +506,20 @@ class Retiring(Processes):
         self.broker.await_success("other")
         self.assertEqual([event["pid"] for event in self.events("held")], [waiting["pid"]])
 
+    def test_a_hanging_job_does_not_resume_beside_a_long_one(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=1)
+        os.mkfifo(self.dir / "pipe")
+        self.enqueue("hold", "other")
+        self.worker()
+        self.events("hold")
+        self.enqueue("stall")
+        self.await_log("has started", 2)
+        (self.dir / "pipe").write_text("")
+        self.events("unwound")
+        self.assertEqual(self.events("resumed", 0), [])
+        self.write("gate")
+        self.broker.await_success("other")
+
     def test_the_log_survives_the_logging_configuration(self):
         self.write("app.py", APPLICATION + "import logging.config; logging.config.dictConfig({'version': 1})")
         self.worker()
@@ -563,6 +592,20 @@ class Freezing(Processes):
         self.broker.await_success("q")
         self.assertEqual(len(self.events("hold")), 1)
         self.stop(worker)
+
+    def test_a_long_call_that_holds_the_gil_completes_no_job_twice(self):
+        for queue in ("q", "other"):
+            self.client.declare(queue, visibility=2)
+        self.enqueue("hold", "other")
+        self.enqueue("compute")
+        self.worker()
+        self.events("compute", 2)
+        self.events("compute", 3)
+        self.events("computed")
+        self.write("gate")
+        self.broker.await_success("q")
+        self.broker.await_success("other")
+        self.assertEqual([len(self.events(name)) for name in ("computed", "held")], [1, 1])
 
     def test_frozen_children_make_room_for_their_replacements(self):
         self.client.declare("q", max_deliveries=1, visibility=2)

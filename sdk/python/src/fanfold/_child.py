@@ -49,8 +49,9 @@ class WorkerProcess:
         self._state = State.STARTING
         self._workers: list[Worker] = []  # includes those that have ended, whose handlers may still run
         self._monitor = LoopMonitor()
-        self._handovers: set[asyncio.Future[Any]] = set()
-        self._visibility = 0.0  # the longest visibility timeout of the running jobs
+        self._handovers: set[asyncio.Future[Any]] = set()  # those that must finish before this process exits
+        self._jobs = 0  # how many jobs have run at once since the last tick, at most
+        self._visibility = 0.0  # the longest visibility timeout of those jobs
         self._jobs_done = 0
         self._is_crowded = False  # the parent could not start a replacement now
         self._warn_at = math.inf
@@ -85,8 +86,10 @@ class WorkerProcess:
         worker.paused = self._state > State.WORKING
 
     def before_call(self, call: Call) -> None:
-        if call.leases[0].visibility > self._visibility:
-            self._visibility = call.leases[0].visibility
+        is_second = self._jobs < 2 and any(worker.calls() for worker in self._workers)
+        if is_second or call.leases[0].visibility > self._visibility:
+            self._jobs = max(self._jobs, 1 + is_second)
+            self._visibility = max(self._visibility, call.leases[0].visibility)
             self._report()
 
     def after_call(self) -> None:
@@ -101,7 +104,11 @@ class WorkerProcess:
             self._retire(None)
 
     def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[Handover]:
-        sending = spawn(send_job(self._parent, REPORT.pack(self._state, self._visibility), topic, lease, cancelled))
+        def sent() -> None:
+            lease.handed_over = True
+            self._handovers.discard(sending)
+
+        sending = spawn(send_job(self._parent, self._packed_report(), topic, lease, cancelled, sent))
         self._handovers.add(sending)
         sending.add_done_callback(self._handovers.discard)
         return sending
@@ -109,10 +116,13 @@ class WorkerProcess:
     def _calls(self) -> list[Call]:
         return [call for worker in self._workers for call in worker.calls()]
 
+    def _packed_report(self) -> bytes:
+        return REPORT.pack(self._state, self._jobs, self._visibility)
+
     def _report(self, state: State = State.STARTING) -> None:
         self._state = max(self._state, state)
         try:
-            self._parent.send(REPORT.pack(self._state, self._visibility))
+            self._parent.send(self._packed_report())
         except BlockingIOError:  # the parent is suspended
             pass
         except OSError:  # the parent has died
@@ -167,7 +177,9 @@ class WorkerProcess:
             self._retire_if_used_up()
             if signalled():  # if only this process has got the signal, it needs a replacement
                 self._state = max(self._state, State.RETIRING)
-            self._visibility = max((call.leases[0].visibility for call in self._calls()), default=0)
+            calls = self._calls()
+            self._jobs = len(calls)
+            self._visibility = max((call.leases[0].visibility for call in calls), default=0)
             self._report()
             await self._wind_down()
             await sleep(TICK)
@@ -192,6 +204,10 @@ class WorkerProcess:
         healthy = [call for call in calls if not hangs(call) and not (is_hopeless and call in stalled)]
         if is_hopeless:
             self._retire("has an async task that blocks the event loop (use a plain function)")
+        if self._state > State.WORKING:
+            # A hanging task that lives on beside healthy jobs must not resume after its retry has run.
+            for call in filter(hangs, calls):
+                call.interrupt()
         if healthy and monotonic() > self._warn_at:
             self._warn_at = monotonic() + WARN_EVERY
             names = ", ".join(sorted(call.leases[0].name for call in healthy))

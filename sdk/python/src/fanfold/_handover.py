@@ -2,6 +2,7 @@
 
 The sender gives one end of a socket to the parent, which starts a process with it. The sender keeps extending the
 lease until that process is ready, and writes the job only then. If either side gives up, it closes the socket.
+The sender also extends the lease while the job runs, because a process whose job holds the GIL cannot.
 A task that forks keeps the sender's end open, so messages end with a newline, and the receiver has a deadline.
 """
 
@@ -21,10 +22,24 @@ FIRST_WAIT = 10.0  # the isolation wait, in seconds, of a job that has not lost 
 MAX_JOB_BYTES = 1 << 30
 
 
+async def _receive_byte(source: socket.socket, cancelled: Callable[[], bool]) -> bytes | None:
+    """Returns None if it is cancelled, and no byte if the other side has closed the socket."""
+    receiving = spawn(asyncio.get_running_loop().sock_recv(source, 1))
+    await until(lambda: receiving.done() or cancelled())
+    receiving.cancel()
+    await asyncio.wait([receiving])
+    return None if receiving.cancelled() or cancelled() else receiving.result()
+
+
 async def send_job(
-    parent: socket.socket, report: bytes, topic: str, lease: Lease, cancelled: Callable[[], bool]
+    parent: socket.socket,
+    report: bytes,
+    topic: str,
+    lease: Lease,
+    cancelled: Callable[[], bool],
+    sent: Callable[[], None],
 ) -> Handover:
-    """A descriptor can only travel with data, which is `report`."""
+    """Returns when the job no longer needs the sender. A descriptor can only travel with data, which is `report`."""
     try:
         ours, theirs = socket.socketpair()
         with ours, theirs:
@@ -33,16 +48,16 @@ async def send_job(
             ours.setblocking(False)
             socket.send_fds(parent, [report], [theirs.fileno()])
             theirs.close()
-            loop = asyncio.get_running_loop()
-            ready = spawn(loop.sock_recv(ours, 1))
-            await until(lambda: ready.done() or cancelled())
-            ready.cancel()
-            await asyncio.wait([ready])
-            if ready.cancelled() or cancelled() or ready.result() == NO_ROOM:
+            response = await _receive_byte(ours, cancelled)
+            if response is None or response == NO_ROOM:
                 return Handover.POSTPONED
-            if not ready.result():
+            if not response:
                 return Handover.FAILED
-            await loop.sock_sendall(ours, json.dumps([lease.taken, lease.result is not None]).encode() + b"\n")
+            job = json.dumps([lease.taken, lease.result is not None]).encode() + b"\n"
+            await asyncio.get_running_loop().sock_sendall(ours, job)
+            sent()
+            with suppress(OSError):
+                await _receive_byte(ours, cancelled)  # the other side only closes the socket
             return Handover.DONE
     except ConnectionResetError:  # the process has ended without reading the socket
         return Handover.FAILED

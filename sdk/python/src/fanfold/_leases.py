@@ -132,6 +132,7 @@ class Lease:
         self.batched = False  # its handler has other jobs too
         self.report: Report | None = None  # extensions repeat it until the broker has responded
         self.repeats_ack = False  # it only carries the receipt of an earlier success
+        self.handed_over = False  # another process runs the job and acknowledges it, so this one only extends it
         self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
         self.is_copy = False  # it was pickled, as for a process pool, so the worker does not see its changes
@@ -168,7 +169,8 @@ class Lease:
         if sure and not self._ended and not self.verdict:
             self._ended = reason
         if not self.stop_reason and not self.verdict:
-            log.warning("job %s must stop: %s", self.name, reason)
+            if not self.handed_over:
+                log.warning("job %s must stop: %s", self.name, reason)
             self.stop_reason = reason
             self.stopped_at = monotonic()
             self.stopped.set()

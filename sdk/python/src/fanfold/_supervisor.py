@@ -25,7 +25,7 @@ from ._signals import ECHO
 
 PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptors
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
-REPORT = struct.Struct("If")  # a child's state, and the longest visibility timeout of its running jobs or 0
+REPORT = struct.Struct("IIf")  # a child's state, its running jobs, and their longest visibility timeout or 0
 SOLITUDE = struct.Struct("f")  # starts a suspect's socket: for how long it should run without other suspects
 NO_ROOM = b"-"  # the parent's response on that socket if it starts no process
 TICK = 0.1
@@ -77,6 +77,7 @@ class Child:
         self.age = 0.0
         self.silent_for = 0.0
         self.retiring_for = 0.0
+        self.jobs = 0
         self.visibility = 0.0
         self.suspects: list[int] = []  # the sockets that it has sent for jobs that need a process of their own
         self.signals: list[int] = []  # to forward once it has started, because SIGUSR1 kills until it has a handler
@@ -119,17 +120,23 @@ class Child:
                 self.kill(f"is still importing the application after {self.age:.0f} seconds (--freeze-timeout)")
         elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
+        elif self.jobs > 1 and self.has_lost_its_jobs():
+            # If it recovered, its healthy jobs would run to their end beside their redeliveries.
+            self.kill("is frozen beyond its jobs' visibility timeout; raise that if a call holds the GIL for so long")
         elif self.silent_for > UNRESPONSIVE_AFTER and self.state is State.WORKING:
             log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
             self.state = State.RETIRING
             self.order(Order.RETIRE)
         return status
 
+    def has_lost_its_jobs(self) -> bool:
+        return self.silent_for > max(self.visibility, UNRESPONSIVE_AFTER)
+
     def _read_reports(self) -> None:
         with suppress(BlockingIOError, ConnectionResetError):
             while (received := socket.recv_fds(self._socket, 512 * REPORT.size, 1))[0]:
                 self.suspects += received[1]
-                for state, self.visibility in REPORT.iter_unpack(received[0]):
+                for state, self.jobs, self.visibility in REPORT.iter_unpack(received[0]):
                     self.state = State(max(self.state, state))
                 self.silent_for = 0
 
@@ -265,7 +272,7 @@ class Supervisor:
 
         It spares those that froze first, because their jobs may still succeed and be acknowledged late.
         """
-        frozen = [child for child in pool if child.silent_for > max(child.visibility, UNRESPONSIVE_AFTER)]
+        frozen = [child for child in pool if child.has_lost_its_jobs()]
         if frozen:
             min(frozen, key=lambda child: child.silent_for).kill("is frozen, and another process needs its place")
         return bool(frozen)

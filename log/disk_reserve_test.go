@@ -117,3 +117,18 @@ func TestRoomIsKept(t *testing.T) {
 	must(t, r.take(1<<40))
 	must(t, r.Short())
 }
+
+// Results may use half of the space that producers leave, and never the reserve itself.
+func TestResultsUseSomeOfTheReserve(t *testing.T) {
+	const total, kept = 1000 << 10, 50 << 10
+	for free, want := range map[int64]struct{ producers, results bool }{
+		2*kept + 10:   {producers: true, results: true},
+		2*kept - 10:   {results: true},
+		kept*3/2 - 10: {},
+	} {
+		r := NewDiskReserve(func() (int64, int64, error) { return total, free, nil })
+		if producers, results := r.Short() == nil, r.ShortForResults() == nil; producers != want.producers || results != want.results {
+			t.Errorf("with %d bytes free, producers are accepted: %v, and results: %v", free, producers, results)
+		}
+	}
+}

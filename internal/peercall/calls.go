@@ -97,6 +97,9 @@ const (
 	FindResult  LeaderCall[FindResultRequest, ResultAnswer] = 206 // goes to the leader of the results partition
 )
 
+// EndedJobs is answered with one byte for each offset, which is 1 if that job may have ended. It needs feature level 15.
+const EndedJobs LeaderCall[JobsRequest, ResultAnswer] = 207
+
 // Members asks the coordinator of a share group for them.
 const Members LeaderCall[Key, ResultAnswer] = 220
 
@@ -177,6 +180,7 @@ var names = [256]string{
 	RetryNow:            "retry now",
 	AwaitJobEnd:         "await job end",
 	FindResult:          "find result",
+	EndedJobs:           "ended jobs",
 	MirrorOp:            "mirror op",
 	AdoptCopy:           "adopt copy",
 }

@@ -29,7 +29,7 @@ func (f frame) encode(c Call) []byte {
 }
 
 // hasBody has the calls whose requests may go on after the key.
-var hasBody = [256]bool{Take: true, Settle: true, Publish: true, Hold: true, Jobs: true, ChangeJob: true, WouldRemove: true, RestoreHistories: true, MirrorOp: true, RetryNow: true, FindResult: true}
+var hasBody = [256]bool{Take: true, Settle: true, Publish: true, Hold: true, Jobs: true, ChangeJob: true, WouldRemove: true, RestoreHistories: true, MirrorOp: true, RetryNow: true, FindResult: true, EndedJobs: true}
 
 // parseFrame reads a request of the call c. The result shares the memory of b.
 func parseFrame(c Call, b []byte) (frame, error) {

@@ -28,8 +28,8 @@ import (
 // AwaitJobLevel is the feature level from which a partition's leader can wait for the end of a job.
 const AwaitJobLevel = 14
 
-// endingsLevel is the feature level from which results topics have other endings than successes.
-const endingsLevel = 15
+// EndingsLevel is the feature level from which results topics have other endings than successes, and EndedJobs works.
+const EndingsLevel = 15
 
 // KeepResultsMillis returns how long a queue keeps results, or 0.
 func (s *Service) KeepResultsMillis(q queuewire.Queue) int64 {
@@ -50,7 +50,7 @@ func (s *Service) storeResults(ctx context.Context, k share.Key, records []resul
 	case image.IsMirror(t.Name):
 		return protocol.Errorf(kerr.PolicyViolation, "topic %s is still a mirror; promote it with: fanfold mirror promote %[1]s", t.Name)
 	}
-	if image.FeatureLevel() < endingsLevel {
+	if image.FeatureLevel() < EndingsLevel {
 		records = slices.DeleteFunc(slices.Clone(records), func(r results.Record) bool { return !r.Succeeded() })
 	}
 	ancestry := catalog.Ancestry(image, q.Topic)
@@ -164,5 +164,28 @@ func (s *Service) answerAwaitJobEnd(ctx context.Context, req peercall.AwaitJobRe
 	if ended {
 		a.Result = []byte{1}
 	}
+	return a, err
+}
+
+// EndedJobs returns those of a partition's offsets whose jobs may have ended. It is far cheaper than a lookup of each.
+func (s *Service) EndedJobs(ctx context.Context, k share.Key, offsets []int64) (ended []int64, _ error) {
+	a, err := peercall.AwaitLeaderOnce(ctx, s.peers, peercall.EndedJobs, time.Second, peercall.JobsRequest{Key: peercall.Key(k), Offsets: offsets}, nil)
+	if err != nil {
+		return nil, err
+	}
+	for i, flag := range a.Result[:min(len(a.Result), len(offsets))] {
+		if flag != 0 {
+			ended = append(ended, offsets[i])
+		}
+	}
+	return ended, nil
+}
+
+func (s *Service) answerEndedJobs(ctx context.Context, req peercall.JobsRequest, r node.Replica) (a peercall.ResultAnswer, _ error) {
+	p, err := s.Open(ctx, share.Key(req.Key), r)
+	if p == nil {
+		return a, cmp.Or[error](err, lease.ErrNoQueue)
+	}
+	a.Result, err = p.Ended(ctx, req.Offsets)
 	return a, err
 }

@@ -143,6 +143,7 @@ func New(cfg Config) *Service {
 	peercall.HandleAsLeader(s.peers, peercall.RetryNow, waiting(s, s.answerRetryNow))
 	peercall.HandleAsLeader(s.peers, peercall.AwaitJobEnd, waiting(s, s.answerAwaitJobEnd))
 	peercall.HandleAsLeader(s.peers, peercall.FindResult, waiting(s, s.answerFindResult))
+	peercall.HandleAsLeader(s.peers, peercall.EndedJobs, waiting(s, s.answerEndedJobs))
 	peercall.HandleAsLeader(s.peers, peercall.Due, waiting(s, s.answerDue))
 	peercall.HandleAsLeader(s.peers, peercall.Members, waiting(s, s.answerMembers))
 	peercall.HandleAsLeader(s.peers, peercall.WouldRemove, waiting(s, s.removals().Answer))

@@ -64,6 +64,32 @@ func (r *request) showJob() error {
 	return err
 }
 
+// jobNames is the body of the request and of the response of endedJobs.
+type jobNames struct {
+	Jobs []string `json:"jobs"`
+}
+
+func (r *request) endedJobs() error {
+	var body jobNames
+	if err := r.decode(&body); err != nil {
+		return err
+	}
+	names := make([]queuewire.JobName, len(body.Jobs))
+	for i, text := range body.Jobs {
+		name, err := queuewire.ParseJobName(text)
+		if err != nil {
+			return refuse(queueapi.Invalid, "%v", err)
+		}
+		names[i] = name
+	}
+	ended, err := r.queues.EndedJobs(r.http.Context(), r.caller, r.queue(), names)
+	response := jobNames{Jobs: make([]string, len(ended))}
+	for i, name := range ended {
+		response.Jobs[i] = name.String()
+	}
+	return r.reply(response, err)
+}
+
 func (r *request) cancelJob() error {
 	if r.flag("running") {
 		return r.callJob(queuewire.JobCall{Action: queuewire.CancelRunningJob})

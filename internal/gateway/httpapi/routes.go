@@ -25,6 +25,8 @@ type route struct {
 const (
 	maxMessagesBody = 4 << 20
 	maxOtherBody    = 64 << 10
+	// maxNamesBody leaves room for queueapi.MaxEndedJobs names with the longest topic.
+	maxNamesBody = 512 << 10
 	// maxAckBody leaves room for the results of the acknowledged jobs.
 	maxAckBody = maxMessagesBody + maxOtherBody
 )
@@ -49,6 +51,7 @@ var routes = []route{
 	{"POST", "/v1/queues/{name}/redrive", []string{"group", "max", "reason", "key", "from", "republish"}, 0, (*request).redrive},
 	{"POST", "/v1/queues/{name}/retry-now", []string{"group", "q", "reason", "key", "max", "after", "dry_run"}, 0, (*request).retryNow},
 	{"GET", "/v1/queues/{name}/jobs", []string{"group", "q", "id", "key", "state", "max", "after"}, 0, reading((*request).findJobs)},
+	{"POST", "/v1/queues/{name}/ended", inGroup, maxNamesBody, (*request).endedJobs},
 	{"GET", "/v1/jobs/{job}", []string{"wait", "identity", "group"}, 0, (*request).showJob},
 	{"DELETE", "/v1/jobs/{job}", []string{"group", "from"}, 0, onJob(queuewire.DeleteJob)},
 	{"POST", "/v1/jobs/{job}/cancel", []string{"group", "running"}, 0, (*request).cancelJob},

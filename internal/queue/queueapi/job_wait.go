@@ -2,6 +2,9 @@ package queueapi
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
@@ -79,6 +82,48 @@ func (s *Service) awaitEnding(ctx context.Context, c Caller, call *queuewire.Job
 			return nil, nil
 		}
 	}
+}
+
+// MaxEndedJobs is how many jobs one call of EndedJobs can check.
+const MaxEndedJobs = 1000
+
+// EndedJobs returns those of a queue's jobs that are worth a lookup, because they may have ended or do not exist. With it,
+// a client waits for many jobs over one connection. A partition that does not respond is left out, so that it delays no other.
+func (s *Service) EndedJobs(ctx context.Context, c Caller, q Queue, names []queuewire.JobName) ([]queuewire.JobName, error) {
+	if len(names) == 0 || len(names) > MaxEndedJobs {
+		return nil, errorf(Invalid, "one call checks from 1 to %d jobs, and this one has %d", MaxEndedJobs, len(names))
+	}
+	offsets := map[int32][]int64{}
+	for _, name := range names {
+		if name.Topic != q.Topic {
+			return nil, errorf(Invalid, "job %s does not belong to %s", name, q)
+		}
+		offsets[name.Partition] = append(offsets[name.Partition], name.Offset)
+	}
+	if err := s.allowOn(c, q, OpCount, OpRead); err != nil {
+		return nil, err
+	}
+	if s.queues.Image().FeatureLevel() < queue.EndingsLevel {
+		return nil, errorf(Conflict, "checking many jobs at once needs feature level %d; finish the upgrade of this cluster", queue.EndingsLevel)
+	}
+	partitions := slices.Sorted(maps.Keys(offsets))
+	ctx, end, e, err := s.beginJob(ctx, c, q, slices.Max(partitions))
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	var mu sync.Mutex // of ended
+	var ended []queuewire.JobName
+	wait.Each(partitions, maxParallelRequests, func(partition int32) error {
+		found, err := s.queues.EndedJobs(ctx, share.Key{Group: e.Group, Topic: e.Log.ID, Partition: partition}, offsets[partition])
+		mu.Lock()
+		defer mu.Unlock()
+		for _, offset := range found {
+			ended = append(ended, queuewire.JobName{Topic: q.Topic, Partition: partition, Offset: offset})
+		}
+		return err
+	})
+	return ended, nil
 }
 
 // lookUpEnding looks up how a job has ended. It omits the job's states in other queues, which a waiting client does not need.

@@ -152,7 +152,7 @@ func (p *Partition) AwaitEnd(ctx context.Context, offset int64) (ended bool, _ e
 	woken := make(chan struct{})
 	err := p.changeDurably(p.ctx, func(s *share.Partition, _ any) (done bool) {
 		s.LogStarts(p.log.LogStartOffset())
-		ended = s.HasEnded(offset) || offset >= p.log.HighWatermark()
+		ended = p.mayHaveEnded(offset)
 		if !ended {
 			if p.mu.endWaiters == nil {
 				p.mu.endWaiters = map[chan struct{}]int64{}
@@ -174,6 +174,26 @@ func (p *Partition) AwaitEnd(ctx context.Context, offset int64) (ended bool, _ e
 	defer p.mu.Unlock()
 	delete(p.mu.endWaiters, woken)
 	return false, p.mu.gone
+}
+
+// Ended is AwaitEnd for many jobs, without the wait. It returns a 1 for each job that may have ended, and otherwise a 0.
+func (p *Partition) Ended(ctx context.Context, offsets []int64) ([]byte, error) {
+	ended := make([]byte, len(offsets))
+	err := p.changeDurably(ctx, func(s *share.Partition, _ any) (done bool) {
+		s.LogStarts(p.log.LogStartOffset())
+		for i, offset := range offsets {
+			if p.mayHaveEnded(offset) {
+				ended[i] = 1
+			}
+		}
+		return true
+	})
+	return ended, err
+}
+
+// mayHaveEnded is also true for a job that does not exist. The caller holds mu.
+func (p *Partition) mayHaveEnded(offset int64) bool {
+	return p.mu.share.HasEnded(offset) || offset >= p.log.HighWatermark()
 }
 
 // wakeEndWaiters is called after each write of the state. The caller holds mu.

@@ -241,8 +241,8 @@ func (r *request) queueHead(current string) (*queueHead, error) {
 	h := &queueHead{queueLink: q, State: s, Counts: []stateCount{
 		{"ready", "Ready", "for the next worker", s.Ready},
 		{"locked", "Locked", "by a worker", s.Locked},
-		{"delayed", "Delayed", "until later, including retries", s.Delayed},
-		{queuewire.Retrying, "Retrying", "of the delayed jobs", s.Retrying},
+		{"delayed", "Delayed or retrying", "until later", s.Delayed},
+		{queuewire.Retrying, "Retrying", "after a failure", s.Retrying},
 		{"blocked", "Blocked", "by key or transaction", s.Blocked},
 		{admin.DeadState, "Dead", "failed permanently", s.Dead},
 	}}

@@ -214,6 +214,32 @@ class Waiting(FakeNodes):
 
         asyncio.run(run())
 
+    def many_waits(self, check):
+        """Waits for 20 jobs without long polls. They end after three checks or 60 lookups. Returns the lookups."""
+        lookups = []
+
+        def node(call):
+            if "action" in call:
+                return check(call["jobs"] if len(self.calls) >= 3 else [])
+            lookups.append(call["path"].partition("?")[0].rpartition("/")[2].replace("%3A", ":"))
+            return {**(succeeded() if len(self.calls) >= 3 or len(lookups) > 60 else OPEN), "job": lookups[-1]}
+
+        async def run():
+            async with AsyncFanfold(self.urls) as client:
+                return await asyncio.gather(*(client.wait(f"q:0:{n}", timeout=LIMIT) for n in range(20)))
+
+        self.fake(node)
+        with mock.patch("fanfold._waits.MAX_LONG_POLLS", 0):
+            self.assertEqual({one.ending for one in asyncio.run(run())}, {"succeeded"})
+        return lookups
+
+    def test_waits_without_a_connection_share_their_checks(self):
+        self.assertLessEqual(len(self.many_waits(lambda ended: {"jobs": ended})), 40)
+
+    def test_waits_look_their_jobs_up_if_the_broker_cannot_check_many(self):
+        self.assertGreater(len(self.many_waits(lambda _: problem(404, "not_found"))), 60)
+        self.assertEqual(len(self.calls), 1)
+
     def test_handles_that_cannot_wait_say_why(self):
         tasks = Tasks(self.fake(lambda _: OPEN))
         task = tasks.task(queue="q")(due)

@@ -5,13 +5,14 @@ import type { ShownJob } from "./history.js";
 import { OpenRequests, race } from "./requests.js";
 import { backoff, setPatientTimeout } from "./timers.js";
 import { CALL_LATE_MS, Transport, type Connection } from "./transport.js";
+import { Watch } from "./watches.js";
 import { duration, encodeName } from "./wire.js";
 
 /** The broker allows more, but a frozen node is noticed only after this time. */
 const LONG_POLL_MS = 10_000;
 /** How long a wait outlasts its timeout if the broker has not responded. */
 const LAST_LOOKUP_MS = 5000;
-/** Each request needs a socket. Waits beyond MAX_LONG_POLLS look their jobs up about once a second instead. */
+/** Each request needs a socket. Waits beyond MAX_LONG_POLLS share the requests of a Watch instead. */
 const MAX_LONG_POLLS = 100;
 const MAX_REQUESTS = 128;
 
@@ -47,6 +48,9 @@ export function lookupPath(ref: string, group: string | undefined, waitMs?: numb
 
 interface Wait {
   name: string;
+  group: string | undefined;
+  /** The name as the broker spells it, once it has found the job. */
+  found?: string;
   path: (waitMs: number) => string;
   deadline: number;
   requests: OpenRequests;
@@ -54,8 +58,8 @@ interface Wait {
   slotAt: number;
   /** The error of the latest request. */
   failure?: FanfoldError | undefined;
-  /** The caller has left. */
-  ended: boolean;
+  /** Is aborted when the caller has left. */
+  left: AbortSignal;
 }
 
 /** It has its own transport, so that waits cannot change the node or the timing of publishers and workers. */
@@ -63,6 +67,8 @@ export class Waits {
   readonly #transport: Transport;
   /** The waits that need a slot, oldest first, each with the function that resumes it. */
   readonly #queued = new Map<Wait, () => void>();
+  /** By topic and group. */
+  readonly #watches = new Map<string, Watch>();
   #respondedAt = -Infinity;
   #longPolls = 0;
   #requests = 0;
@@ -81,7 +87,8 @@ export class Waits {
     signal?.throwIfAborted();
     const { name } = splitRef(ref);
     if (withinMs > 0) this.onWait(name.split(":")[0]!, group);
-    const wait: Wait = { name, path: (ms) => lookupPath(ref, group, ms), deadline: performance.now() + withinMs, requests: new OpenRequests(), slotAt: -Infinity, ended: false };
+    const leaving = new AbortController();
+    const wait: Wait = { name, group, path: (ms) => lookupPath(ref, group, ms), deadline: performance.now() + withinMs, requests: new OpenRequests(), slotAt: -Infinity, left: leaving.signal };
     let interrupt!: (reason: unknown) => void;
     const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
     const onAbort = () => interrupt(signal?.reason);
@@ -97,7 +104,7 @@ export class Waits {
     try {
       return await Promise.race([this.#poll(wait), interrupted]);
     } finally {
-      wait.ended = true;
+      leaving.abort();
       this.#queued.delete(wait);
       wait.requests.cancelAll();
       clearInterval(timer);
@@ -112,11 +119,11 @@ export class Waits {
 
   async #poll(wait: Wait): Promise<ShownJob> {
     let rounds = 0; // since the last long poll that lasted
-    while (!wait.ended) {
+    while (!wait.left.aborted) {
       await this.#takeSlot(wait);
       const startedAt = performance.now();
       const response = await this.#ask(wait).finally(() => this.#releaseSlot());
-      if (!response || wait.ended || this.#closed) break;
+      if (!response || wait.left.aborted || this.#closed) break;
       const leftMs = wait.deadline - performance.now();
       if (response instanceof FanfoldError) {
         this.#failed(response);
@@ -126,11 +133,24 @@ export class Waits {
         wait.failure = undefined;
         if (response.ending) return response;
         if (leftMs <= 0) throw new WaitTimeout(wait.name, [`its state is ${response.state}`, ...(response.notes ?? [])].join("; "));
+        wait.found = response.job;
       }
       rounds = performance.now() - startedAt >= LONG_POLL_MS ? 0 : rounds + 1;
       await backoff(rounds, leftMs > 0 ? leftMs : Infinity);
+      const withinMs = wait.deadline - performance.now();
+      if (wait.found && this.#longPolls >= MAX_LONG_POLLS && withinMs > 0) {
+        await this.#watch(wait.found, wait.group).untilWorthALookup(wait.found, withinMs, wait.left);
+      }
     }
     throw new FanfoldError("closed", "the client is closed");
+  }
+
+  #watch(name: string, group: string | undefined): Watch {
+    const topic = name.split(":")[0]!;
+    const key = `${topic}:${group ?? topic}`;
+    const watch = this.#watches.get(key) ?? new Watch(this.#transport, topic, group);
+    this.#watches.set(key, watch);
+    return watch;
   }
 
   async #takeSlot(wait: Wait): Promise<void> {
@@ -153,8 +173,8 @@ export class Waits {
   }
 
   /** Returns nothing if the caller has left. */
-  async #ask({ path, deadline, requests, ended }: Wait): Promise<ShownJob | FanfoldError | undefined> {
-    if (ended) return undefined;
+  async #ask({ path, deadline, requests, left }: Wait): Promise<ShownJob | FanfoldError | undefined> {
+    if (left.aborted) return undefined;
     const isLong = this.#longPolls < MAX_LONG_POLLS;
     const heldUntil = isLong ? Math.min(deadline, performance.now() + LONG_POLL_MS) : -Infinity;
     if (isLong) this.#longPolls++;

@@ -85,7 +85,7 @@ test("a wait moves on until the job has ended, and publishes stay at their node"
 });
 
 test("waits are bounded, and end with an abort or a close", limit, async (t) => {
-  const { queue, calls } = await fake(t, (call) => (call.messages ? ok : call.wait === "0ms" ? open : never));
+  const { queue, calls } = await fake(t, (call) => (call.messages ? ok : call.jobs ? { jobs: [] } : call.wait === "0ms" ? open : never));
   const longPolls = () => calls.filter(({ wait }) => wait && wait !== "0ms").length;
   const stop = new AbortController();
   const waits = Array.from({ length: 300 }, () => assert.rejects(queue.wait("q:0:0", { signal: stop.signal }), { name: "AbortError" }));
@@ -99,6 +99,30 @@ test("waits are bounded, and end with an abort or a close", limit, async (t) => 
   await soon(() => longPolls() > 100);
   await queue.close();
   await last;
+});
+
+/** Starts 110 waits, of which ten get no long poll. Their jobs end after three checks or 60 lookups. */
+async function manyWaits(t, check) {
+  let checks = 0;
+  let lookups = 0;
+  const { queue } = await fake(t, (call) => {
+    if (call.action === "ended") return check(++checks >= 3 ? call.jobs : []);
+    if (call.wait !== "0ms") return never;
+    return { ...(++lookups > 60 || checks >= 3 ? succeeded() : open), job: decodeURIComponent(call.action) };
+  });
+  const waits = Array.from({ length: 110 }, (_, n) => queue.wait(`q:0:${n}`));
+  for (const longPoll of waits.slice(0, 100)) longPoll.catch(() => {}); // closing the client ends it
+  await Promise.all(waits.slice(100));
+  return { checks, lookups };
+}
+
+test("waits without a connection share their checks", limit, async (t) => {
+  assert.ok((await manyWaits(t, (jobs) => ({ jobs }))).lookups <= 20);
+});
+
+test("waits look their jobs up if the broker cannot check many", limit, async (t) => {
+  const { checks, lookups } = await manyWaits(t, () => problem(404, "not_found"));
+  assert.ok(checks === 1 && lookups > 60);
 });
 
 test("handles that cannot wait say why", limit, async (t) => {

@@ -178,6 +178,19 @@ func TestJobsArePostedInOrderAndSigned(t *testing.T) {
 	})
 }
 
+func TestPushRecordsItsSuccesses(t *testing.T) {
+	withPush(t, 1, `,"keep_results":"1h"`, func(r *pushRig) {
+		r.serve(accept)
+		var published struct{ Job string }
+		r.call(http.MethodPost, "topics/jobs/messages", "one", &published)
+		var job admin.ShownJob
+		r.call(http.MethodGet, "jobs/"+published.Job+"?wait=30s", "", &job)
+		if job.Ending != "succeeded" {
+			t.Errorf("the job has ended as %q: %q", job.Ending, job.Notes)
+		}
+	})
+}
+
 func TestOutageUsesNoDeliveries(t *testing.T) {
 	withPush(t, 1, `,"max_deliveries":2`, func(r *pushRig) {
 		half := longtest.Size(t, 5*time.Minute, 5*time.Minute, 30*time.Minute)

@@ -3,12 +3,14 @@
 package gateways_test
 
 import (
+	"context"
 	"net/http"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
@@ -84,5 +86,29 @@ func TestOnlyCommittedRecordsReplace(t *testing.T) {
 			s.Pass(time.Second)
 		}
 		s.wantRuns("in a transaction")
+	})
+}
+
+// A lock that a Kafka worker takes is usually stored later, so a crash could make its job look as if it were waiting.
+func TestJobThatAGoWorkerRunsIsNotReplacedAfterACrash(t *testing.T) {
+	withAPI(t, 1, `{"partitions":1,"replace_waiting":"10m"}`, func(s *apiRig) {
+		w := s.worker()
+		finish := make(chan struct{})
+		defer w.subscribe(1, func(ctx context.Context, m *client.Message) error {
+			w.note(m, "starts")
+			select {
+			case <-finish:
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		})()
+		s.publish(1, "key=a", "old")
+		w.want(time.Minute, "old 1: starts")
+		s.publish(1, "key=a", "new")
+		s.crash()
+		s.job("GET q:0:0", "", "locked")
+		close(finish)
+		w.want(time.Minute, "new 1: starts")
+		s.wantRemoved("q", queuewire.Removed{})
 	})
 }

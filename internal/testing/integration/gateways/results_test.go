@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -86,6 +87,36 @@ func TestEndingsOfAJob(t *testing.T) {
 		s.wantEnding("q:0:0", queuewire.EndedWithoutResult, "expired")
 		s.want(1, "PUT /v1/queues/q", `{"keep_results":"0s"}`, http.StatusOK)
 		s.wantEnding("q:0:0?wait=1s", queuewire.EndedWithoutResult, "keeps no results")
+	})
+}
+
+func TestManyJobsAreCheckedAtOnce(t *testing.T) {
+	withAPI(t, 3, `{"partitions":2,"keep_results":"1h"}`, func(s *apiRig) {
+		const request = "/v1/queues/q/ended"
+		wantEnded := func(want ...string) {
+			t.Helper()
+			for node := range s.Nodes {
+				var got struct{ Jobs []string }
+				status, err := s.client.Call(s.T.Context(), node+1, http.MethodPost, request, []byte(`{"jobs":["q:0:0","q:0:1","q:1:0","q:1:7"]}`), &got)
+				slices.Sort(got.Jobs)
+				if err != nil || status != http.StatusOK || !slices.Equal(got.Jobs, want) {
+					t.Errorf("node %d: status %d, %v, %q; want %q", node+1, status, err, got.Jobs, want)
+				}
+			}
+		}
+		s.publish(1, "partition=0", "succeeds")
+		s.succeed("1")
+		s.publish(1, "partition=0&delay=1h", "waits")
+		s.publish(1, "partition=1", "dies")
+		running := s.take(1, "wait=20s", 1)[0]
+		wantEnded("q:0:0", "q:1:7")
+		s.settle(1, "reject", running, "", http.StatusOK)
+		wantEnded("q:0:0", "q:1:0", "q:1:7")
+
+		for _, jobs := range []string{``, `"other:0:0"`, `"q"`, strings.Repeat(`"q:0:0",`, 1000) + `"q:0:0"`} {
+			s.want(1, "POST "+request, `{"jobs":[`+jobs+`]}`, http.StatusBadRequest)
+		}
+		s.want(1, "POST "+request, `{"jobs":["q:2:0"]}`, http.StatusNotFound)
 	})
 }
 

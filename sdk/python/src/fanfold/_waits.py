@@ -9,12 +9,13 @@ from ._background import spawn
 from ._clock import monotonic, sleep
 from ._requests import Request, race
 from ._transport import CALL_LATE, Config, Transport, pause_after
+from ._watches import Watch
 from ._wire import Duration, FanfoldError, Json, duration, not_negative, seconds
 from ._worker import current_worker
 
 LONG_POLL = 10.0  # the broker allows more, but a frozen node is noticed only after this time
 LAST_LOOKUP = 5.0  # how long a wait outlasts its timeout if the broker has not responded
-# Each request needs a socket. Waits beyond MAX_LONG_POLLS look their jobs up about once a second instead.
+# Each request needs a socket. Waits beyond MAX_LONG_POLLS share the requests of a Watch instead.
 MAX_LONG_POLLS = 100
 MAX_REQUESTS = 128
 
@@ -48,6 +49,7 @@ class _Wait:
     group: str | None
     deadline: float
     slot_at: float = -math.inf  # when it got a slot, not counting retries after the deadline; infinite while queued
+    name: str | None = None  # as the broker spells it, once it has found the job
     failure: FanfoldError | None = None  # of the latest request
 
 
@@ -59,6 +61,7 @@ class Waits:
         self._long_polls = 0
         self._slots = asyncio.Semaphore(MAX_REQUESTS)
         self._responded_at = -math.inf
+        self._watches: dict[tuple[str, str | None], Watch] = {}
 
     async def wait(self, ref: str, group: str | None, timeout: Duration | None) -> Json:
         """Returns the broker's description of the job, once that has an ending."""
@@ -100,8 +103,17 @@ class Waits:
                 if left <= 0:
                     detail = "; ".join([f"its state is {response['state']}", *response.get("notes", ())])
                     raise WaitTimeout(response["job"], detail)
+                wait.name = response["job"]
             rounds = 0 if monotonic() - started_at >= LONG_POLL else rounds + 1
             await sleep(min(pause_after(rounds), left) if left > 0 else pause_after(rounds))
+            if wait.name and self._long_polls >= MAX_LONG_POLLS and monotonic() < wait.deadline:
+                await self._watch(wait.name, wait.group).until_worth_a_lookup(wait.name, wait.deadline - monotonic())
+
+    def _watch(self, name: str, group: str | None) -> Watch:
+        queue = (name.partition(":")[0], group)
+        if queue not in self._watches:
+            self._watches[queue] = Watch(self.transport, *queue)
+        return self._watches[queue]
 
     async def _ask(self, ref: str, group: str | None, deadline: float) -> Json | FanfoldError:
         is_long = self._long_polls < MAX_LONG_POLLS

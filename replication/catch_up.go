@@ -139,8 +139,8 @@ func (g *Group) pauseFetching(ctx context.Context, pause time.Duration) bool {
 	return false
 }
 
-// SetMinInSync sets how many replicas must be in sync for writes, beyond a majority. A replica that is
-// missing from that number is not throttled.
+// SetMinInSync sets how many replicas must be in sync for writes, beyond a majority and within the replication
+// factor. A replica that is missing from that number is not throttled.
 func (g *Group) SetMinInSync(replicas int) { g.minInSync.Store(int64(replicas)) }
 
 // isPaced reports whether the limit on copying applies to entries for a replica. It applies to everything for a replica
@@ -153,16 +153,28 @@ func (g *Group) isPaced(id raft.ServerID, committed bool) bool {
 	return !g.isVoter(id) || committed && p != nil && !p.inSync
 }
 
-// pace waits until bytes may be sent to a replica that is catching up.
+// pace waits until entries may be sent to a replica that is catching up. The limits of both nodes apply.
 func (g *Group) pace(ctx context.Context, node int32, l *laggard, bytes int) error {
-	return l.pacer.wait(ctx, g.node.installs.send, bytes, func() (demand, bool) { return g.demand(node), true })
+	return g.paceBy(ctx, g.node.installs.limitsTo(node), node, l, bytes)
+}
+
+func (g *Group) paceBy(ctx context.Context, limit limiter, node int32, l *laggard, bytes int) error {
+	return l.pacer.wait(ctx, limit, bytes, func() (demand, bool) { return g.demand(node), true })
 }
 
 func (g *Group) demand(node int32) demand {
-	return demand{written: g.written.Load(), needed: g.needs(node)}
+	return demand{written: g.written.Load(), needed: g.needs(node), urgent: g.lacks(node)}
 }
 
-// needs reports whether a node has a vote, and the other voters that keep up are too few for writes. A replica
+// lacks reports whether the group has fewer working replicas than it should have until a node's replica has caught up.
+func (g *Group) lacks(node int32) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	votes := slices.ContainsFunc(g.mu.servers, func(s raft.Server) bool { return s.Suffrage == raft.Voter && nodeOf(s.ID) == node })
+	return votes || g.workingVoters() < len(g.mu.target)
+}
+
+// needs reports whether writers wait for a node's replica, because the other voters are too few. A replica
 // that does not lead goes by what the leader has told.
 func (g *Group) needs(node int32) bool {
 	led, _ := g.node.LeaderOf(g.cfg.ID)
@@ -182,7 +194,10 @@ func (g *Group) needs(node int32) bool {
 			others++
 		}
 	}
-	return votes && others < max(election.Majority(voters), min(int(g.minInSync.Load()), voters))
+	if !votes { // it cannot make up for a voter that is only slow
+		return g.workingVoters() < int(g.minInSync.Load())
+	}
+	return others < max(election.Majority(voters), min(int(g.minInSync.Load()), voters))
 }
 
 // keepsUp reports whether a replica of the group that this one leads could confirm a write at once.

@@ -235,7 +235,8 @@ func TestFetchingReplicaGains(t *testing.T) {
 				defer stop()
 				c.until(10*time.Second, "fetched", func() bool { return !fetching() })
 				stop()
-				c.replica(leader).node.SetCatchupRates(0, 0) // the limit also applies to the entries after the segments
+				c.replica(leader).node.SetCatchupRates(0, 0) // the limits also apply to the entries after the segments
+				c.replica(away).node.SetCatchupRates(0, 0)
 				c.awaitSame(10*time.Second, away)
 			})
 		})
@@ -307,6 +308,69 @@ func TestSmallCopiesAreThrottled(t *testing.T) {
 					t.Errorf("the copy took %v instead of %v", took, want)
 				}
 			})
+		})
+	}
+}
+
+// copyFor lets replicas copy for ten seconds, each through its limiter, and returns the bytes a second that each got.
+func copyFor(t *testing.T, limits []limiter, urgent []bool) []int64 {
+	const seconds, request = 10, 1000
+	ctx, cancel := context.WithTimeout(t.Context(), seconds*time.Second)
+	defer cancel()
+	rates := make([]int64, len(limits))
+	var copying sync.WaitGroup
+	for i, limit := range limits {
+		copying.Go(func() {
+			var p pacer
+			for p.wait(ctx, limit, request, func() (demand, bool) { return demand{urgent: urgent[i]}, true }) == nil {
+				rates[i] += request / seconds
+			}
+		})
+	}
+	copying.Wait()
+	return rates
+}
+
+// newAllowance returns the limiter of a node with its own limit on sending, for a node with a limit on receiving.
+func newAllowance(send int64, receive *throttle) *allowance {
+	ask := func(urgent bool, granted func(int64)) { granted(receive.take(maxAllowance, urgent)) }
+	return &allowance{send: newThrottle(send), ask: ask}
+}
+
+func TestLimitsOfBothNodesHoldForEntries(t *testing.T) {
+	for _, c := range []struct {
+		senders             int
+		send, receive, want int64
+	}{{3, 0, 90_000, 90_000}, {3, 90_000, 90_000, 90_000}, {1, 90_000, 90_000, 90_000}, {3, 10_000, 90_000, 30_000}, {3, 10_000, 0, 30_000}} {
+		synctest.Test(t, func(t *testing.T) {
+			receive := newThrottle(c.receive)
+			var limits []limiter
+			for range c.senders {
+				limits = append(limits, newAllowance(c.send, receive))
+			}
+			var sum int64
+			for _, rate := range copyFor(t, limits, make([]bool, c.senders)) {
+				sum += rate
+			}
+			if sum < c.want*9/10 || sum > c.want*21/20 {
+				t.Errorf("%+v: the node received %d bytes a second", c, sum)
+			}
+		})
+	}
+}
+
+func TestRepairGoesBeforeBalancing(t *testing.T) {
+	const rate = 100_000
+	for name, limit := range map[string]func() limiter{
+		"by the sender's limit":   func() limiter { return newThrottle(rate) },
+		"by the receiver's limit": func() limiter { return newAllowance(0, newThrottle(rate)) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			urgent := append(make([]bool, movesAtOnce), true)
+			rates := copyFor(t, slices.Repeat([]limiter{limit()}, len(urgent)), urgent)
+			if got := rates[movesAtOnce]; got < rate*3/4 {
+				t.Errorf("%s: the repair got %d of %d bytes a second", name, got, rate)
+			}
 		})
 	}
 }

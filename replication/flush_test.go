@@ -16,12 +16,6 @@ import (
 // inside the process, as it would after kill -9.
 func TestFlushBeforeARestart(t *testing.T) {
 	for name, restart := range map[string]func(*testReplica, *breaker){
-		"planned": func(rep *testReplica, _ *breaker) {
-			rep.group.mu.Lock()
-			rep.group.mu.lone = false // as where there were two voters
-			rep.group.mu.Unlock()
-			signal(rep.group.wake)
-		},
 		"after a failure elsewhere": func(rep *testReplica, _ *breaker) {
 			_, s := rep.instance()
 			rep.group.fail(s, errTest)
@@ -61,7 +55,7 @@ func TestFlushBeforeARestart(t *testing.T) {
 }
 
 // The last replica that is left goes on with all that it has acknowledged, also
-// between the change and its new instance.
+// if its instance starts anew.
 func TestFlushWhenOneReplicaIsLeft(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *testCluster) {
 		id := c.oneGroup(2)
@@ -93,6 +87,12 @@ func TestFlushWhenOneReplicaIsLeft(t *testing.T) {
 		}
 		before := rep.requests()
 		close(written)
+		synctest.Wait()
+		now, s := rep.instance()
+		if now != r {
+			t.Fatal("the change has restarted the replica, which takes its partition offline")
+		}
+		rep.group.fail(s, errTest)
 		rep.await("another instance runs", func() bool { return rep.restore > 1 })
 		rep.awaitLeading()
 		sameHistory(t, "after the restart", before, rep.requests())

@@ -24,10 +24,8 @@ import (
 // a sixth at 3 s. The lease is as long as raft allows: a heartbeat may take ten seconds even
 // on an idle node (group_heartbeats.go), and the timers of an overloaded one are late.
 const (
-	loneElectionTimeout = 30 * time.Second
-	loneLeaseTimeout    = 24 * time.Second
-	electionTimeout     = 20 * time.Second
-	leaseTimeout        = electionTimeout
+	electionTimeout = 20 * time.Second
+	leaseTimeout    = electionTimeout
 
 	// commitTimeout is how often a leader tells idle followers again what they know
 	// already.
@@ -158,7 +156,6 @@ type Group struct {
 		changing    bool               // a change of the configuration is on its way
 		holding     bool               // leadership is being handed over, so nothing goes to raft
 		progress    map[raft.ServerID]*progress
-		lone        bool      // whether this instance has the timers of a group with one voter
 		installFrom int32     // node to fetch segments from
 		putOffUntil time.Time // there was no room for segments: fetch them again after this time
 		fetched     Progress

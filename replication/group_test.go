@@ -402,9 +402,8 @@ func TestGroupDropsAwaitedOfAnotherTerm(t *testing.T) {
 	}
 }
 
-// A second voter ends the short way with the entry that names it, and the timers
-// of a lone voter: the instance starts anew. Without the other's vote it does
-// not lead, nothing is committed, and no terms are burnt.
+// A second voter ends the short way with the entry that names it. Without the other's
+// answers the replica stops leading, nothing is committed, and no terms are burnt.
 func TestGroupStepsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rep := openReplica(t, newMem(t))

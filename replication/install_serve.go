@@ -45,10 +45,11 @@ type installs struct {
 
 	mu struct {
 		sync.Mutex
-		closed   bool
-		plans    map[planKey]*servedPlan
-		fetching int
-		claims   map[GroupID]claim // of the replicas that are fetching
+		closed     bool
+		plans      map[planKey]*servedPlan
+		fetching   int
+		claims     map[GroupID]claim // of the replicas that are fetching
+		allowances map[int32]*allowance
 	}
 }
 
@@ -70,11 +71,13 @@ func newInstalls(n *Node, rate int64) *installs {
 	in.ctx, in.cancel = context.WithCancel(context.Background())
 	in.mu.plans = map[planKey]*servedPlan{}
 	in.mu.claims = map[GroupID]claim{}
+	in.mu.allowances = map[int32]*allowance{}
 	in.source = func(node int32) source { return &meshSource{router: n.cfg.Router, node: node, throttle: in.receive} }
 	if router := n.cfg.Router; router != nil {
 		router.mesh.Handle(peer.Manifest, in.received(in.serveManifest))
 		router.mesh.Handle(peer.Segment, in.received(in.servePart))
 		router.mesh.Handle(peer.Demand, in.received(in.serveDemand))
+		router.mesh.Handle(peer.Allowance, in.received(in.serveAllowance))
 	}
 	return in
 }
@@ -244,7 +247,7 @@ func (in *installs) part(ctx context.Context, node int32, q partRequest) ([]byte
 	lacks := l.BytesBehind(q.part.File.BaseOffset, q.part.Pos+int64(q.part.Bytes))
 	ctx, cancel := context.WithTimeout(ctx, mostWait)
 	defer cancel()
-	if g.pace(ctx, node, g.sending(node, q.part.Bytes, lacks), q.part.Bytes) != nil {
+	if g.paceBy(ctx, in.send, node, g.sending(node, q.part.Bytes, lacks), q.part.Bytes) != nil {
 		r.Release()
 		return nil, log.Range{}, errThrottled
 	}

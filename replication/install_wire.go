@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"math"
 
 	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/replication/internal/codec"
@@ -21,8 +20,8 @@ import (
 //	           base offset, generation; position uint64 × 3; bytes uint32
 //	  answer   0 uint8: it is not there any more; or 1 uint8 and the bytes
 //	demand     group
-//	  answer   bytes that the leader has appended uint64; 1 uint8 if the majority
-//	           needs the replica that asks
+//	  answer   bytes that the leader has appended uint64, with the top bit set if
+//	           the copy is urgent; 1 uint8 if the majority needs the replica that asks
 //
 // A plan is what the replica's log consists of:
 //
@@ -43,6 +42,9 @@ const (
 
 	// maxPlanBytes bounds a plan: a journal and a machine's state are in it.
 	maxPlanBytes = 1 << 30
+
+	// urgentBit is in a number that older nodes mask, because they refuse a longer answer.
+	urgentBit = 1 << 63
 
 	segmentFileBytes = 8 + 8 + 8
 )
@@ -125,7 +127,11 @@ func decodePartRequest(b []byte) (q partRequest, err error) {
 }
 
 func (d demand) encode() []byte {
-	b := codec.AppendUint64s(nil, uint64(d.written))
+	word := uint64(d.written)
+	if d.urgent {
+		word |= urgentBit
+	}
+	b := codec.AppendUint64s(nil, word)
 	if d.needed {
 		return append(b, 1)
 	}
@@ -134,7 +140,9 @@ func (d demand) encode() []byte {
 
 func (d *demand) decode(b []byte) error {
 	r := codec.NewReader(b)
-	d.written = int64(r.Uint64() & math.MaxInt64)
+	word := r.Uint64()
+	d.written = int64(word &^ urgentBit)
+	d.urgent = word&urgentBit != 0
 	d.needed = r.Uint8() != 0
 	return r.End()
 }

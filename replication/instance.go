@@ -174,7 +174,7 @@ func (g *Group) startRaft(l *log.Log) error {
 	if found {
 		snaps.atStart.Store(&m)
 	}
-	r, err := newRaft(g.raftConfig(lone), fsm{g}, st, stable, snaps, trans)
+	r, err := newRaft(g.raftConfig(), fsm{g}, st, stable, snaps, trans)
 	if err != nil {
 		trans.Close()
 		trans.join()
@@ -185,7 +185,7 @@ func (g *Group) startRaft(l *log.Log) error {
 	}
 	g.mu.Lock()
 	trans.raft.Store(r)
-	g.mu.raft, g.mu.transport, g.mu.lone = r, trans, lone
+	g.mu.raft, g.mu.transport = r, trans
 	g.mu.Unlock()
 	g.observeLatest(r.GetConfiguration())
 	if g.soleVoter() {
@@ -222,8 +222,7 @@ func (g *Group) failedAlone() bool {
 	return g.mu.failure != nil && soleVoter(g.mu.servers, raft.ServerID(g.cfg.ServerID))
 }
 
-// startsAlone reports whether the newest known configuration has one voter. The instance's
-// timers depend on it.
+// startsAlone reports whether the newest known configuration has one voter.
 func (g *Group) startsAlone(l *log.Log, m manifest) (bool, error) {
 	data := m.configuration
 	newest, err := l.LastOfKind(KindConfiguration, m.index)
@@ -332,13 +331,10 @@ func (g *Group) bootstrap(l *log.Log) error {
 	return nil
 }
 
-func (g *Group) raftConfig(lone bool) *raft.Config {
+func (g *Group) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(g.cfg.ServerID)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = electionTimeout, electionTimeout, leaseTimeout
-	if lone {
-		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = loneElectionTimeout, loneElectionTimeout, loneLeaseTimeout
-	}
 	c.CommitTimeout = commitTimeout
 	c.MaxAppendEntries = raftChannel // a request is filled up when it is sent
 	c.BatchApplyCh = true

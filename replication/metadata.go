@@ -250,7 +250,7 @@ func (g *MetadataGroup) serverID() raft.ServerID { return raft.ServerID(g.cfg.Se
 func (g *MetadataGroup) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = g.serverID()
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = loneElectionTimeout, loneElectionTimeout, loneLeaseTimeout
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = electionTimeout, electionTimeout, leaseTimeout
 	if g.cfg.Router != nil {
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = metadataElectionTimeout, metadataElectionTimeout, metadataLeaseTimeout
 		c.CommitTimeout = metadataCommitTimeout

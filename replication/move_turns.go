@@ -42,6 +42,7 @@ type queuedMove struct {
 	group *Group
 	moveState
 	hasTurn    bool
+	stalled    bool      // it has lost a turn for lack of progress, and has made none since
 	progressed time.Time // when it got its turn, or made progress after that
 }
 
@@ -98,6 +99,7 @@ func (t *moveTurns) run(ctx context.Context) {
 func (m *queuedMove) observe(state moveState, now time.Time) {
 	if state.gaining || state.next != m.next {
 		m.progressed = now
+		m.stalled = false
 	}
 	m.moveState = state
 }
@@ -113,6 +115,7 @@ func assignTurns(queue []*queuedMove, now time.Time) []*queuedMove {
 			continue
 		case m.hasTurn && (m.stage == blocked || now.Sub(m.progressed) >= turnLasts):
 			m.hasTurn = false
+			m.stalled = m.stage != blocked
 			stalled = append(stalled, m)
 			continue
 		case m.hasTurn:
@@ -122,9 +125,11 @@ func assignTurns(queue []*queuedMove, now time.Time) []*queuedMove {
 		kept = append(kept, m)
 	}
 	queue = append(kept, stalled...)
+	// Balancing gets only the turns that the other stages leave, unless it might have to wait for them without end.
+	othersStall := slices.ContainsFunc(queue, func(m *queuedMove) bool { return m.stalled && m.stage < balancing })
 	for _, stage := range []moveStage{finishing, restoring, balancing} {
 		working := byStage[stage]
-		if stage == balancing { // it gets only the turns that the others leave
+		if stage == balancing && !othersStall {
 			working += byStage[finishing] + byStage[restoring]
 		}
 		for ; working < movesAtOnce; working++ {
@@ -142,10 +147,14 @@ func assignTurns(queue []*queuedMove, now time.Time) []*queuedMove {
 }
 
 // nextInLine returns the first waiting move of a stage among those whose nodes have the fewest turns. So a node that
-// finishes no move cannot occupy all turns.
+// finishes no move cannot occupy all turns. Among those, a move that has stalled comes last.
 func nextInLine(queue []*queuedMove, stage moveStage, turnsByNode map[int32]int) (next *queuedMove) {
 	for _, m := range queue {
-		if !m.hasTurn && m.stage == stage && (next == nil || turnsByNode[m.node] < turnsByNode[next.node]) {
+		switch {
+		case m.hasTurn || m.stage != stage:
+		case next == nil, turnsByNode[m.node] < turnsByNode[next.node]:
+			next = m
+		case turnsByNode[m.node] == turnsByNode[next.node] && next.stalled && !m.stalled:
 			next = m
 		}
 	}
@@ -207,7 +216,7 @@ func (g *Group) checkMove() moveState {
 			s.gaining = true
 		}
 	}
-	if s.stage == blocked && s.next.kind == movePromote && g.caughtUp(s.next.id) {
+	if s.stage == blocked && s.next.kind == movePromote && g.mayPromote(s.next.id) {
 		s.stage = finishing // one new replica is ready, although another one's node is down
 	}
 	if s.stage == balancing && g.workingVoters() < len(g.mu.target) {

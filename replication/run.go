@@ -73,17 +73,6 @@ func (g *Group) serve(ctx context.Context) {
 		if g.installDue.Load() {
 			return
 		}
-		if g.timersOff() {
-			// The group went from one voter to several, or back.
-			resume := g.yield(ctx)
-			g.stopInstance()
-			g.standDown(ErrNotLeader)
-			resume()
-			if err := g.restart(ctx); err != nil {
-				g.offline(err)
-			}
-			return
-		}
 		if g.moveDue.Swap(false) || moving {
 			g.moveOn(ctx, r)
 		}
@@ -117,15 +106,6 @@ func (g *Group) isMoving() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.moving
-}
-
-// timersOff reports whether the instance has the wrong timers: those of a group with one
-// voter in a group with several, or the other way round.
-func (g *Group) timersOff() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	alone := voters(raft.Configuration{Servers: g.mu.servers}) == 1
-	return g.mu.committed && !g.mu.changing && g.mu.lone != alone
 }
 
 // fetch stops the instance, fetches whole segments from the leader that asked for it, and

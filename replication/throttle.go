@@ -18,7 +18,17 @@ const (
 	// maxCredit limits what a replica saves up while it takes nothing, as when its node is down.
 	// It is also the head start of one that was overtaken.
 	maxCredit = 256 << 20
+
+	// restShare is the part of the rate that other copies keep while urgent ones are waiting. It is not zero, because
+	// their requests would time out.
+	restShare = 1.0 / 8
 )
+
+// limiter hands out the bytes that replicas may copy.
+type limiter interface {
+	// take returns how many of n bytes may be copied now. It does not block.
+	take(n int64, urgent bool) int64
+}
 
 // throttle is a rate in bytes a second that all replicas of a node share.
 type throttle struct {
@@ -26,7 +36,9 @@ type throttle struct {
 		sync.Mutex
 		rate  int64     // bytes a second; 0: no limit
 		bytes float64   // that could be taken at the time at
+		rest  float64   // the same for copies that are not urgent, while urgent ones are waiting
 		at    time.Time // of the last take
+		short time.Time // when an urgent copy last got less than it asked for
 	}
 }
 
@@ -42,26 +54,35 @@ func (t *throttle) set(rate int64) {
 	t.mu.rate = max(rate, 0)
 }
 
-// take returns how many of n bytes the rate allows now.
-func (t *throttle) take(n int64) int64 {
+func (t *throttle) take(n int64, urgent bool) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.rate == 0 {
 		return n
 	}
 	now := time.Now()
-	rate := float64(t.mu.rate)
-	t.mu.bytes = min(t.mu.bytes+rate*now.Sub(t.mu.at).Seconds(), max(rate*throttleBurst.Seconds(), 1))
+	added := float64(t.mu.rate) * now.Sub(t.mu.at).Seconds()
+	burst := float64(t.mu.rate) * throttleBurst.Seconds()
+	t.mu.bytes = min(t.mu.bytes+added, max(burst, 1))
+	t.mu.rest = min(t.mu.rest+added*restShare, max(burst*restShare, 1))
 	t.mu.at = now
-	n = min(n, int64(t.mu.bytes))
-	t.mu.bytes -= float64(n)
-	return n
+	taken := min(n, int64(t.mu.bytes))
+	switch {
+	case urgent && taken < n:
+		t.mu.short = now
+	case !urgent && now.Sub(t.mu.short) < 4*pacePause:
+		taken = min(taken, int64(t.mu.rest))
+		t.mu.rest -= float64(taken)
+	}
+	t.mu.bytes -= float64(taken)
+	return taken
 }
 
 // demand is what a leader knows that lets a replica go faster than the throttle.
 type demand struct {
 	written int64 // bytes that the leader has appended; only its growth means something
 	needed  bool  // writers wait for the replica
+	urgent  bool  // the group lacks the replica, so it goes before copies that only balance the nodes
 }
 
 // pacer holds back one replica that is catching up. The throttle limits only how fast it gains.
@@ -78,7 +99,7 @@ type pacer struct {
 }
 
 // wait returns when bytes may be copied. look returns the demand, or false if it is not known.
-func (p *pacer) wait(ctx context.Context, t *throttle, bytes int, look func() (demand, bool)) error {
+func (p *pacer) wait(ctx context.Context, t limiter, bytes int, look func() (demand, bool)) error {
 	p.mu.Lock()
 	p.mu.asked += int64(bytes)
 	turn := p.mu.asked
@@ -97,14 +118,14 @@ func (p *pacer) wait(ctx context.Context, t *throttle, bytes int, look func() (d
 }
 
 // pay takes from the throttle, and reports whether all up to turn is paid.
-func (p *pacer) pay(t *throttle, turn int64) bool {
+func (p *pacer) pay(t limiter, turn int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.last.needed && time.Since(p.mu.looked) < pacePause {
 		p.mu.paid = max(p.mu.paid, turn)
 	}
 	if p.mu.paid < turn {
-		p.mu.paid += t.take(turn - p.mu.paid)
+		p.mu.paid += t.take(turn-p.mu.paid, p.mu.last.urgent)
 	}
 	return p.mu.paid >= turn
 }

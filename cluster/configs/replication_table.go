@@ -22,7 +22,7 @@ var replicationDefinitions = []Definition{
 		Doc:   "How many bytes a second the node sends to replicas that are catching up: new ones, and those that were away. A higher rate fills them sooner, and leaves less of network and disks to clients. What is written meanwhile comes on top, so they always gain. Replicas that keep up, or that writers wait for, are never throttled. Kafka's default is no limit."},
 	{Name: "follower.replication.throttled.rate", Type: Long, Unit: Bytes, Default: catchUpRate, Mode: ClusterWide, Group: groupDurability,
 		Valid: atLeastOrNone(65536, "no limit"),
-		Doc:   "How many bytes a second the node fetches for its own replicas that copy whole segments: new ones, and those that were away for long. It has the same exceptions. Kafka's default is no limit."},
+		Doc:   "How many bytes a second the node receives for its own replicas that are catching up: new ones, and those that were away for long. It has the same exceptions. Kafka's default is no limit."},
 }
 
 const (

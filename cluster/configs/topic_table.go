@@ -104,7 +104,7 @@ var topicDefinitions = []Definition{
 	{Name: "leader.replication.throttled.replicas", Type: List, Default: "", Valid: throttledReplicas, Group: groupDurability,
 		Doc: "In Kafka, the replicas that are throttled while they send. Fanfold accepts it, because Kafka's tools set it, and ignores it: leader.replication.throttled.rate holds for every replica that is catching up."},
 	{Name: "follower.replication.throttled.replicas", Type: List, Default: "", Valid: throttledReplicas, Group: groupDurability,
-		Doc: "In Kafka, the replicas that are throttled while they receive. Fanfold accepts it, because Kafka's tools set it, and ignores it: follower.replication.throttled.rate holds for every replica that copies whole segments."},
+		Doc: "In Kafka, the replicas that are throttled while they receive. Fanfold accepts it, because Kafka's tools set it, and ignores it: follower.replication.throttled.rate holds for every replica that is catching up."},
 
 	{Name: "max.message.bytes", Type: Int, Unit: Bytes, Default: "1048588", Valid: atLeast(0), Group: groupBatches,
 		Synonyms: []string{"message.max.bytes"},

@@ -234,7 +234,7 @@ func (n *Node) openMissing(ctx context.Context, image *cluster.Image, node *conf
 			}
 			applySettings(have, s)
 		}
-		setReplicas(now)
+		setReplicas(now, s)
 		jobs = append(jobs, n.openJobs(ctx, now, s)...)
 	}
 	wait.Parallel(jobs, openersInParallel)
@@ -255,12 +255,13 @@ func (n *Node) openMissing(ctx context.Context, image *cluster.Image, node *conf
 
 // setReplicas tells the partitions of a topic how many replicas they have, and their groups
 // which replicas they should have.
-func setReplicas(t *localTopic) {
+func setReplicas(t *localTopic, s topicSettings) {
 	for number, r := range t.replicas {
 		if r != nil && r.group != nil {
 			p := &t.topic.Partitions[number]
 			r.part.SetReplicas(p.ReplicationFactor())
 			r.group.SetReplicas(p.Servers())
+			r.group.SetMinInSync(min(s.partition.MinInsyncReplicas, p.ReplicationFactor()))
 		}
 	}
 }
@@ -274,7 +275,6 @@ func applySettings(t *localTopic, s topicSettings) {
 		if r.group != nil {
 			r.group.SetLimits(s.log)
 			r.group.SetFlush(s.flush)
-			r.group.SetMinInSync(s.partition.MinInsyncReplicas)
 			r.tier.SetPolicy(s.tier)
 		}
 	}

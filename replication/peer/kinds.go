@@ -64,12 +64,13 @@ const (
 	Ask        Kind = 22 // request of one node's server to another's: states of share groups and the like
 	Start      Kind = 23 // newest start of the sender's data directory
 	Demand     Kind = 24 // what lets a replica fetch segments faster than its limit
+	Allowance  Kind = 25 // how many bytes of entries the receiver's limit lets the sender copy to it
 )
 
 var kindNames = [...]string{
 	"control", "append", "vote", "pre-vote", "timeout-now", "heartbeat", "commit news", "survey", "resign",
 	"leaders", "install", "manifest", "segment", "discover", "join", "propose", "elect", "status", "doubt", "room", "contact", "backlog", "ask", "start",
-	"demand",
+	"demand", "allowance",
 }
 
 // String is the kind's name in messages.

@@ -288,7 +288,7 @@ func (m *Mesh) spawn(task func()) bool {
 func (m *Mesh) SetPeers(addresses map[int32]string) {
 	addresses = maps.Clone(addresses)
 	delete(addresses, m.self().NodeID)
-	ended, others := m.setPeers(addresses)
+	ended, outdated, others := m.setPeers(addresses)
 	for _, c := range others {
 		if m.cfg.Admit(c.peer) != nil {
 			ended = append(ended, c)
@@ -297,10 +297,14 @@ func (m *Mesh) SetPeers(addresses map[int32]string) {
 	for _, c := range ended {
 		c.close(errLeftOut)
 	}
+	for _, c := range outdated {
+		c.close(errMoved)
+	}
 }
 
-// setPeers returns the connections with nodes that are no longer peers, and all other connections.
-func (m *Mesh) setPeers(addresses map[int32]string) (ended, others []*conn) {
+// setPeers returns the connections with nodes that are no longer peers, those to former addresses, and all that remain
+// with peers.
+func (m *Mesh) setPeers(addresses map[int32]string) (ended, outdated, others []*conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, n := range m.mu.nodes {
@@ -322,13 +326,22 @@ func (m *Mesh) setPeers(addresses map[int32]string) (ended, others []*conn) {
 			n.wanted = true
 			m.dialLinks(n)
 		} else if moved {
+			// A connection to the former address would hide that the new one is wrong, until the next restart.
+			for _, c := range n.out {
+				if c != nil {
+					outdated = append(outdated, c)
+				}
+			}
 			n.wakeLinks()
 		}
 	}
-	return ended, others
+	return ended, outdated, others
 }
 
-var errLeftOut = errors.New("the node is not one of the cluster any more")
+var (
+	errLeftOut = errors.New("the node is not one of the cluster any more")
+	errMoved   = errors.New("the node has another address now")
+)
 
 // to returns the connection for requests to a node, or nil if there is none.
 func (m *Mesh) to(id int32, lane Lane) *conn {

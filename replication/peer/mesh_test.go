@@ -244,6 +244,27 @@ func TestRestartedPeerIsConnectedAtOnce(t *testing.T) {
 	})
 }
 
+// Otherwise a wrong address would show only when a node restarts.
+func TestFormerAddressIsNotUsed(t *testing.T) {
+	simulate(t, func(t *testing.T, n *testNet) {
+		a, b := n.start(testHello(1, 11), nil), n.start(testHello(2, 22), nil)
+		defer a.close()
+		defer b.close()
+		n.peers(a, b)
+		pass(100 * time.Millisecond)
+		a.SetPeers(map[int32]string{2: n.address(9)})
+		pass(100 * time.Millisecond)
+		if err := a.echo(2, Bulk, "wrong"); err == nil {
+			t.Error("the node is reached at an address that it no longer has")
+		}
+		n.peers(a, b)
+		pass(time.Second)
+		if err := a.echo(2, Bulk, "right"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestCallAddress(t *testing.T) {
 	simulate(t, func(t *testing.T, n *testNet) {
 		foreign := testHello(1, 11)

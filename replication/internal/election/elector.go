@@ -503,8 +503,12 @@ func (e *Elector) Survey(from int32, sv Survey, now time.Time) {
 
 // take handles one report.
 func (e *Elector) take(s *seat, from int32, r Report, now time.Time) {
-	if v, ok := s.View(); ok && v.Leader == from {
+	if v, ok := s.View(); ok && v.Leader >= 0 && v.Leader != e.self {
 		switch {
+		case r.lastTerm > v.Term:
+			// There has been a later leader. The one that this replica knows may have left the group, and never say so.
+			s.void = max(s.void, v.Term)
+		case v.Leader != from:
 		case r.Flags.Has(reportLeads) && v.Term == r.Term && s.void >= v.Term:
 			s.void = v.Term - 1 // this replica had heard of the new process itself
 		case r.Flags.Has(ReportLeaderless) && !r.Flags.Has(reportStands) && v.Term <= r.Term:

@@ -172,6 +172,21 @@ func TestElectorReplicaFails(t *testing.T) {
 	}
 }
 
+// A voter has missed that its leader left the group, and that leader's node is running. A newer log tells it.
+func TestElectorForgetsALeaderThatLeft(t *testing.T) {
+	w := newElectionWorld(t, 1, 4)
+	id, voters := testGroup(50), []int32{1, 2, 3}
+	w.groups = append(w.groups, id)
+	stale := w.nodes[1].open(id, voters, 5)
+	stale.leader = 4
+	stale.changed()
+	w.nodes[2].reopen(&worldReplica{id: id, voters: voters, term: 2, lastTerm: 2, last: 9})
+	w.awaitLeaders(10 * time.Second)
+	if leader := w.leader(id); leader != 2 {
+		t.Errorf("node %d leads; stood: %+v", leader, w.stands)
+	}
+}
+
 // While a leader's disk hangs others take over, and it does not stand again.
 func TestElectorDiskHangs(t *testing.T) {
 	w := newElectionWorld(t, 1, 3)

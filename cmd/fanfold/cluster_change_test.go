@@ -87,6 +87,14 @@ func TestDecommissionEndsWhenTheNodeIsKept(t *testing.T) {
 	}
 }
 
+func TestDecommissionDoesNotWaitForAnUnrelatedMove(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 5)
+	s.topic("orders", 1<<20, []int32{1, 2, 3})
+	succeed(t, "", "cluster", "reassign", "orders", "--to", "1,2,4", "--execute") // it never ends
+	want(t, succeed(t, "", "cluster", "decommission", "5", "--execute", "--wait"), "Node 5 has left the cluster")
+}
+
 func TestAddSaysThatTheStateOfQueuesDoesNotSpread(t *testing.T) {
 	t.Parallel()
 	s := newScripted(t, 4)

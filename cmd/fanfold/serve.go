@@ -78,7 +78,7 @@ To list all settings with their units and defaults, run: fanfold config show`,
 		}
 		log := newLogWriter(a.stderr)
 		defer log.close()
-		return a.serve(cmd.Context(), s, &secure, *file, newLogger(log, logLevel.value, logFormat.value), began)
+		return withoutRestart(a.serve(cmd.Context(), s, &secure, *file, newLogger(log, logLevel.value, logFormat.value), began))
 	}
 	return cmd
 }
@@ -115,6 +115,9 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, file s
 	effective, err := configs.EffectiveBroker(static)
 	if err != nil {
 		return usagef("%v", err)
+	}
+	if err := refuseMisspelt(effective.DataDir); err != nil {
+		return err
 	}
 	slog.SetDefault(logger)
 	nodeserver.SetThreads()
@@ -270,7 +273,11 @@ func (a *app) banner(r *running, began time.Time, admin string) {
 			a.outStyle.alert("Upgrade not finalized:"), image.FeatureLevel(), featurelevel.ReleaseOf(image.FeatureLevel()), self, r.howToConnect())
 	}
 	brokers := r.howToConnect()
-	fmt.Fprintf(out, "\nIn another terminal:\n\n")
+	if underSystemd() {
+		fmt.Fprintf(out, "\nTo try it:\n\n")
+	} else {
+		fmt.Fprintf(out, "\nIn another terminal:\n\n")
+	}
 	fmt.Fprintf(out, "  %s queue create emails%s\n", self, brokers)
 	fmt.Fprintf(out, "  echo 'to: ada' | %s produce emails%s\n", self, brokers)
 	fmt.Fprintf(out, "  %s queue work emails --exec 'cat; echo' --exit%s\n\n", self, brokers)

@@ -3,10 +3,13 @@ package main
 import (
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/fanfold/fanfold/internal/node"
 )
 
 // peersPatience is how long `systemctl start` waits for a node that is waiting for other nodes. Operators start the
@@ -15,6 +18,29 @@ const peersPatience = 3 * time.Second
 
 // underSystemd reports whether a service manager waits for notifications, as it does for a unit of Type=notify.
 func underSystemd() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
+
+// withoutRestart gives the error of a node that was removed from its cluster the exit status of a wrong setting, after
+// which systemd does not restart it. Otherwise the node would join as a new one as soon as its data was deleted.
+func withoutRestart(err error) error {
+	if underSystemd() && node.IsRemoved(err) {
+		return usagef("%v", err)
+	}
+	return err
+}
+
+// refuseMisspelt fails a service's first start if a variable only looks like a setting. Nobody sees the warning there,
+// and a node without its seeds would form a cluster of its own. A node that has data starts, as it always did.
+func refuseMisspelt(dataDir string) error {
+	if !underSystemd() || exists(dataDir, "fanfold.json") {
+		return nil
+	}
+	var warnings strings.Builder
+	warnMisspelt(&warnings, os.Environ())
+	if warnings.Len() > 0 {
+		return usagef("a new node does not start while variables of its environment are ignored; correct or remove those named above")
+	}
+	return nil
+}
 
 // systemd reports a node's start to the service manager, if there is one (see sd_notify(3)).
 type systemd struct {

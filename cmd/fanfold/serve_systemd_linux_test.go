@@ -92,3 +92,15 @@ func TestSystemdDoesNotWaitForTheOtherNodes(t *testing.T) {
 		t.Fatalf("systemd got %q; the log has: %s", messages, p.Stderr())
 	}
 }
+
+func TestSystemdFailsTheFirstStartWithAMisspeltVariable(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.via = []string{"env", "NOTIFY_SOCKET=" + filepath.Join(t.TempDir(), "notify"), "FANFOLD_SEEDS=" + unusedAddress(t)}
+	s.launch()
+	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
+	defer cancel()
+	if status, err := s.Wait(ctx); status != exitUsage || err != nil || !strings.Contains(s.Stderr(), "FANFOLD_CLUSTER_SEEDS") {
+		t.Fatalf("status %d, %v; the log has: %s", status, err, s.Stderr())
+	}
+}

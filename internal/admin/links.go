@@ -102,7 +102,7 @@ func (v *Cluster) brokenLinks() []BrokenLink {
 // judgeLinks reports broken links. One with a relay is a problem too, because the cluster may not
 // survive a restart of the relay.
 func (s *Status) judgeLinks(v *Cluster) {
-	const fix = "check the network and the firewalls between their peer addresses"
+	const fix = "check the network and the firewalls between their peer addresses, and their --peer-advertise"
 	s.BrokenLinks = v.brokenLinks()
 	for _, link := range s.BrokenLinks {
 		what := fmt.Sprintf("the link between nodes %d and %d is broken", link.Nodes[0], link.Nodes[1])

@@ -12,12 +12,12 @@ import (
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// followMoves watches moves until all have ended, and calls show after each look. If no
+// followMoves watches the selected moves until all have ended, and calls show after each look. If no
 // broker answers for a while, it waits as long as --timeout says.
-func followMoves(ctx context.Context, c *Client, progress *moveProgress, show func(MoveStatus) error) (MoveStatus, error) {
+func followMoves(ctx context.Context, c *Client, selects moveFilter, progress *moveProgress, show func(MoveStatus) error) (MoveStatus, error) {
 	for answered := time.Now(); ; {
 		now := time.Now()
-		v, err := lookAtMoves(ctx, c)
+		v, err := lookAtMoves(ctx, c, selects)
 		switch {
 		case ctx.Err() != nil:
 			return progress.status(), errStillMoving
@@ -36,6 +36,33 @@ func followMoves(ctx context.Context, c *Client, progress *moveProgress, show fu
 			return progress.status(), errStillMoving
 		}
 	}
+}
+
+// moveFilter selects the moves that a command waits for, so that somebody else's slow move does not hold it up.
+type moveFilter func(TopicPartition, reassignment) bool
+
+func allMoves(TopicPartition, reassignment) bool { return true }
+
+// movesOfNewCopies selects the moves that raise a partition's number of replicas.
+func movesOfNewCopies(_ TopicPartition, move reassignment) bool {
+	return len(move.adding) > len(move.removing)
+}
+
+// movesOfNodes selects the moves that give one of the nodes a replica, or take one from it.
+func movesOfNodes(ids ...int32) moveFilter {
+	named := func(id int32) bool { return slices.Contains(ids, id) }
+	return func(_ TopicPartition, move reassignment) bool {
+		return slices.ContainsFunc(move.adding, named) || slices.ContainsFunc(move.removing, named)
+	}
+}
+
+// movesOfPartitions selects the moves of some partitions.
+func movesOfPartitions(partitions []TopicPartition) moveFilter {
+	named := map[TopicPartition]bool{}
+	for _, p := range partitions {
+		named[p] = true
+	}
+	return func(p TopicPartition, _ reassignment) bool { return named[p] }
 }
 
 // movesAtOnce is how many partitions one request may move.
@@ -99,16 +126,17 @@ var errStillMoving = errors.New("stopped watching; the moves continue in the bac
 // WatchMoves watches all moves, whoever began them, until none is left, and calls show
 // after each look. If show returns an error, it stops.
 func WatchMoves(ctx context.Context, c *Client, show func(MoveStatus) error) (MoveStatus, error) {
-	return followMoves(ctx, c, newMoveProgress(time.Now()), show)
+	return followMoves(ctx, c, allMoves, newMoveProgress(time.Now()), show)
 }
 
 // lookAtMoves asks which partitions are moving. If there are any, it also asks for sizes.
-func lookAtMoves(ctx context.Context, c *Client) (*Cluster, error) {
+func lookAtMoves(ctx context.Context, c *Client, selects moveFilter) (*Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
 	v, err := gatherNodes(ctx, c)
 	if err == nil {
 		err = v.gatherMoves(ctx, c)
+		maps.DeleteFunc(v.moves, func(p TopicPartition, move reassignment) bool { return !selects(p, move) })
 	}
 	if err != nil || len(v.moves) == 0 {
 		return v, err

@@ -22,7 +22,8 @@ type Plan struct {
 	Done   string   // what is true at the end, if somebody waited
 	AtOnce bool     // nothing has to move, so it is done at once
 
-	leaving []int32 // nodes that leave the cluster
+	leaving []int32    // nodes that leave the cluster
+	resumes moveFilter // the moves that an earlier run of the same command may have begun
 
 	view   *Cluster
 	named  bool                                                // the user named the topics, so a missing one is a failure
@@ -151,7 +152,9 @@ func (plan *Plan) Execute(ctx context.Context, c *Client, watch func(MoveStatus)
 	}
 	progress := newMoveProgress(time.Now())
 	progress.expect(accepted)
-	status, err := followMoves(ctx, c, progress, watch)
+	begun := movesOfPartitions(accepted)
+	own := func(p TopicPartition, move reassignment) bool { return begun(p, move) || plan.resumes(p, move) }
+	status, err := followMoves(ctx, c, own, progress, watch)
 	if result.Progress = &status; err != nil {
 		return result, err
 	}
@@ -181,12 +184,16 @@ func (plan *Plan) checkArrived(ctx context.Context, c *Client) error {
 	var astray []UnhealthyPartition
 	for _, m := range plan.Moves {
 		p, exists := topics[m.Topic].Partitions[m.Partition]
-		if exists && (len(p.Replicas) != len(m.To) || len(without(p.Replicas, m.To)) > 0) {
+		arrived := len(p.Replicas) == len(m.To) && len(without(p.Replicas, m.To)) == 0
+		if len(plan.leaving) > 0 { // another decommission may have redirected it
+			arrived = len(without(p.Replicas, plan.leaving)) == len(p.Replicas)
+		}
+		if exists && !arrived {
 			astray = append(astray, UnhealthyPartition{Topic: m.Topic, Partition: m.Partition})
 		}
 	}
 	if len(astray) > 0 {
-		return fmt.Errorf("%s not on the nodes of the plan: %s: somebody cancelled or changed what was moving", areText(len(astray)), namePartitions(astray))
+		return fmt.Errorf("%s not on the nodes of the plan: %s: somebody cancelled or changed what was moving; to finish anyway, run the command again", areText(len(astray)), namePartitions(astray))
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func PlanAdd(ctx context.Context, c *Client, ids []int32) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{view: v}
+	p := &Plan{view: v, resumes: movesOfNodes(ids...)}
 	var kept []int32
 	for _, id := range ids {
 		n := v.node(id)
@@ -117,7 +117,6 @@ func PlanDecommission(ctx context.Context, c *Client, id int32) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.leaving = []int32{id}
 	n := p.view.node(id)
 	switch {
 	case n.Draining != nil && n.Up:
@@ -137,7 +136,7 @@ func PlanDecommission(ctx context.Context, c *Client, id int32) (*Plan, error) {
 	p.after = func(ctx context.Context, watch func(MoveStatus) error) error {
 		return leaveCluster(ctx, c, id, drains, watch)
 	}
-	p.Done = fmt.Sprintf("Node %d has left the cluster; if its process runs, it ends by itself.\n", id)
+	p.Done = fmt.Sprintf("Node %d has left the cluster; if its process runs, it ends by itself.\nDisable its service, so that it is not started again.\n", id)
 	return p, nil
 }
 
@@ -152,7 +151,7 @@ func planMovesOff(ctx context.Context, c *Client, id int32) (*Plan, error) {
 	if v.node(id) == nil {
 		return nil, fmt.Errorf("the cluster has no node %d: its nodes are %s", id, JoinIDs(v.nodeIDs()))
 	}
-	p := &Plan{view: v}
+	p := &Plan{view: v, leaving: []int32{id}, resumes: movesOfNodes(id)}
 	return p, p.take(plan.Decommission(v.layout(), id))
 }
 
@@ -167,6 +166,9 @@ func leaveCluster(ctx context.Context, c *Client, id int32, drains bool, watch f
 		n := p.view.node(id)
 		if drains && n.Draining != nil && !*n.Draining {
 			return fmt.Errorf("node %d stays, because its decommissioning was cancelled", id)
+		}
+		if !drains && len(p.Moves) > 0 && n.Draining != nil && !*n.Draining { // it was down, and could not be marked
+			return fmt.Errorf("node %d stays, because it is running again and has been given replicas; to remove it anyway, run the command again", id)
 		}
 		if n.Replicas == 0 {
 			return c.unregister(ctx, p.view, id, drains)
@@ -226,6 +228,6 @@ func PlanRebalance(ctx context.Context, c *Client) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{view: v}
+	p := &Plan{view: v, resumes: allMoves}
 	return p, p.take(plan.Rebalance(v.layout()))
 }

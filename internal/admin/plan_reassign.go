@@ -20,7 +20,7 @@ func PlanReassign(ctx context.Context, c *Client, specs []TopicSpec, to []int32,
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{view: v, named: true}
+	p := &Plan{view: v, named: true, resumes: movesOfPartitions(partitions)}
 	if factor > 0 {
 		topics := make([]string, len(specs))
 		for i, s := range specs {

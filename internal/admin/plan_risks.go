@@ -21,7 +21,7 @@ func PlanProtect(ctx context.Context, c *Client, topics ...string) (*Plan, error
 			return nil, fmt.Errorf("there is no topic %q; name whole topics, or none for all: fanfold topic list", name)
 		}
 	}
-	p := &Plan{view: v, named: len(topics) > 0}
+	p := &Plan{view: v, named: len(topics) > 0, resumes: movesOfNewCopies}
 	return p, p.take(plan.Protect(v.layout(), topics))
 }
 

@@ -83,6 +83,7 @@ type Client struct {
 	duplicates     queuewire.DuplicateFinder
 	ancestries     ancestries
 	waiters        waitConnections
+	watches        jobWatches
 	resultWarnings sync.Map // the queues for which warnOfLostResult has logged
 	receivers      sync.Map // each open *Receiver, as a key
 

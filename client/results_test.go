@@ -80,7 +80,7 @@ func TestResultsAndEndings(t *testing.T) {
 	}
 }
 
-// There are more waits than connections for them, so some poll.
+// There are more waits than connections for them, so some share a watch.
 func TestWaitsSurviveBrokerFailures(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const count = 200

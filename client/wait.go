@@ -20,15 +20,15 @@ import (
 var (
 	// ErrJobDead means that the job has become a dead letter. The error's text includes the job's last error.
 	ErrJobDead = errors.New("the job has failed permanently")
-	// ErrNoResult means that the job was cancelled, purged, replaced or dropped, that it failed and has no dead letter,
-	// that it succeeded without recording a result, or that its result has expired. In a queue that keeps no results, successful jobs end this way too.
+	// ErrNoResult means that the job was cancelled, purged, replaced or dropped, that it
+	// succeeded without recording a result, or that its result has expired. In a queue that keeps no results, successful jobs end this way too.
 	ErrNoResult = errors.New("the job has ended without a result")
 )
 
 const (
 	// waitPerCall is how long one request waits at the broker.
 	waitPerCall = 5 * time.Second
-	// maxWaitConnections is how many waits of a client can be at the brokers at a time. Further waits poll.
+	// maxWaitConnections is how many waits of a client can be at the brokers at a time. Further waits share a watch.
 	maxWaitConnections = 32
 )
 
@@ -61,7 +61,7 @@ func (j Jobs) Wait(ctx context.Context, job string) (*Result, error) {
 func (j Jobs) awaitEnding(ctx context.Context, call queuewire.JobCall) (*queuewire.Job, error) {
 	for calls := 0; ; calls++ {
 		began := time.Now()
-		a, err := j.client.waitOnce(ctx, call)
+		a, err := j.client.waitOnce(ctx, call, calls == 0)
 		switch {
 		case err == nil && a.Job.Ending != "":
 			return &a.Job, nil
@@ -79,12 +79,14 @@ func (j Jobs) awaitEnding(ctx context.Context, call queuewire.JobCall) (*queuewi
 }
 
 // waitOnce makes one request. Responses on a connection are ordered, so a request may only wait on a connection of its own.
-func (c *Client) waitOnce(ctx context.Context, call queuewire.JobCall) (*queuewire.Answer, error) {
+func (c *Client) waitOnce(ctx context.Context, call queuewire.JobCall, first bool) (*queuewire.Answer, error) {
 	to := c.producer
 	if own := c.waiters.take(c); own != nil {
 		defer c.waiters.giveBack(own)
 		to = own
 		call.WaitMillis = waitPerCall.Milliseconds()
+	} else if !first {
+		c.watches.untilWorthALookup(ctx, c, call.Name, call.Group)
 	}
 	return c.callOver(ctx, to, queuewire.Call{Job: &call}, queuewire.NoJobCalls)
 }

@@ -124,6 +124,16 @@ tests:
           - {labels: '{alertname="FanfoldQueueStuck", topic="hanging"}', value: 1}
           - {labels: '{alertname="FanfoldQueueStuck", topic="pushed"}', value: 1}
 
+  - name: a failing queue's nodes restart
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_group_warning{job="fanfold", instance="a", source="failing", group="g", topic="failing"}', values: "1x10 stale"}
+      - {series: 'fanfold_group_warning{job="fanfold", instance="b", source="failing", group="g", topic="failing"}', values: "_x13 1x5 stale"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: "{}", value: 1}]}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [{labels: "{}", value: 1}]}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: []}
+
   - name: dead letters arrive while their queue's leader restarts
     interval: 1m
     input_series:

@@ -284,9 +284,11 @@ groups:
           summary: "Queue {{ $labels.topic }} has stopped finishing jobs"
           description: "For the cause, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
 
+      # The warning is missing for a while when a node restarts, which must not resolve the alert.
       - alert: FanfoldJobsFailing
         expr: max by (job, namespace, group, topic) (fanfold_group_warning{job="fanfold", source="failing"}) > 0
         for: 5m
+        keep_firing_for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "Many jobs of queue {{ $labels.topic }} are failing"

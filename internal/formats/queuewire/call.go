@@ -42,6 +42,7 @@ type Call struct {
 	Preview  *Preview      `json:"preview,omitempty"`
 
 	Duplicates *FindDuplicates `json:"duplicates,omitempty"`
+	Ended      *EndedJobs      `json:"ended,omitempty"`
 
 	// File is an admin.FileCall. Programs that use the library do not link its types.
 	File json.RawMessage `json:"file,omitempty"`
@@ -66,6 +67,7 @@ type Answer struct {
 	Removes   *Removals   `json:"removes,omitempty"`
 
 	Duplicates FoundDuplicates `json:"duplicates,omitzero"`
+	Ended      []JobName       `json:"ended,omitempty"`
 
 	File json.RawMessage `json:"file,omitempty"` // an admin.FileAnswer
 }
@@ -179,8 +181,8 @@ func CallOf(request *kmsg.Tags) (*Call, *Failure) {
 	}
 	if byteOf(c.Create != nil)+byteOf(c.Delete != nil)+byteOf(c.Describe != nil)+byteOf(c.List != nil)+byteOf(c.Purge != nil)+
 		byteOf(c.Job != nil)+byteOf(c.Find != nil)+byteOf(c.Peek != nil)+byteOf(c.Change != nil)+byteOf(c.Duplicates != nil)+
-		byteOf(c.Schedule != nil)+byteOf(c.Rights != nil)+byteOf(c.Preview != nil)+byteOf(c.File != nil) != 1 {
-		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, rights, preview, file, peek, change, duplicates, job and find")
+		byteOf(c.Schedule != nil)+byteOf(c.Rights != nil)+byteOf(c.Preview != nil)+byteOf(c.Ended != nil)+byteOf(c.File != nil) != 1 {
+		return nil, Fail(kerr.InvalidRequest, "", "a call about queues has exactly one of create, delete, describe, list, purge, schedule, rights, preview, file, peek, change, duplicates, ended, job and find")
 	}
 	if r.Src = TagValue(request, tagEditedValue); c.Job != nil && c.Job.Edit != nil && c.Job.Edit.HasValue {
 		if c.Job.Edit.Value = append([]byte{}, r.CompactBytes()...); r.Complete() != nil {

@@ -92,6 +92,13 @@ type JobCall struct {
 	From string `json:"from,omitempty"`
 }
 
+// EndedJobs asks which of a queue's jobs are worth a lookup, because they may have ended or do not exist.
+type EndedJobs struct {
+	Topic string    `json:"topic"`
+	Group string    `json:"group"`
+	Jobs  []JobName `json:"jobs"`
+}
+
 // Queue returns the queue of the job.
 func (c *JobCall) Queue() Queue { return Queue{Topic: c.Name.Topic, Group: c.Group} }
 

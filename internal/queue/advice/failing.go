@@ -32,6 +32,16 @@ type failures struct {
 // tooMany reports whether failures are too many to be normal.
 func tooMany(failed, all float64) bool { return failed >= manyFailures && failed >= failureShare*all }
 
+// recall takes the outcomes of the last jobs from the leaders' stored state, and reports whether they have told any.
+// It is for the first reading of a queue, as after a restart.
+func (f *failures) recall(leaders []LeaderReading) bool {
+	for i := range leaders {
+		f.succeeded += float64(leaders[i].NewestFinished)
+		f.retrying += float64(leaders[i].NewestRetrying)
+	}
+	return f.succeeded+f.retrying > 0
+}
+
 // add takes a queue's sample, and further attempts whose time is unknown.
 func (f *failures) add(s *Sample, earlier attempts) {
 	f.periods = slices.DeleteFunc(f.periods, func(p attempts) bool { return s.At.Sub(p.at) >= failureMinutes*time.Minute })
@@ -44,7 +54,7 @@ func (f *failures) add(s *Sample, earlier attempts) {
 	// A few jobs that fail many times must not displace the successes, so failures count only up to the retrying jobs.
 	f.retrying = min(f.retrying, float64(s.Retrying))
 	failed = min(failed, float64(s.Retrying)-f.retrying)
-	if f.succeeded+succeeded == 0 { // the count is stored, so it outlasts a restart of all nodes, unlike the outcomes
+	if f.succeeded+succeeded == 0 { // nothing has ever succeeded, or older nodes do not tell
 		f.retrying = min(float64(s.Retrying), lastJobs)
 		return
 	}

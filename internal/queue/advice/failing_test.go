@@ -75,3 +75,28 @@ func TestQueueRemainsFailingAfterAPauseAndDuringARetry(t *testing.T) {
 		t.Error("the retry has ended the report")
 	}
 }
+
+// After a restart the totals are zero, and only the stored state tells how the last jobs have ended.
+func TestRestartDoesNotChangeWhetherAQueueIsFailing(t *testing.T) {
+	for name, c := range map[string]struct {
+		leader    LeaderReading
+		succeeded int64 // in each reading
+		want      bool
+	}{
+		"a few old failures":          {LeaderReading{Retrying: 6, NewestFinished: 200}, 0, false},
+		"an outage":                   {LeaderReading{Retrying: 60, NewestFinished: 100, NewestRetrying: 60}, 0, true},
+		"an outage with some success": {LeaderReading{Retrying: 150, NewestFinished: 50, NewestRetrying: 150}, 2, true},
+	} {
+		var tracker Tracker
+		l := c.leader
+		for i := range 20 {
+			l.Done += c.succeeded
+			l.Ended = l.Done
+			at := epoch.Add(time.Duration(i) * readEvery * time.Second)
+			a := tracker.Add(Sample{At: at, Consumers: 1, Queues: []QueueReading{{Leaders: []LeaderReading{l}}}})
+			if got := len(a.Failing) > 0; got != c.want {
+				t.Fatalf("%s: in reading %d, the failing queues are %+v", name, i, a.Failing)
+			}
+		}
+	}
+}

@@ -76,6 +76,9 @@ func (w *queueWatch) add(group *Sample, q *QueueReading, groupMoved time.Time) S
 			earlier.failed += l.Failed
 		}
 	}
+	if w.meter.leaders == nil && w.failures.recall(q.Leaders) {
+		earlier = attempts{} // they are among those
+	}
 	w.meter.readLeaders(&Reading{At: own.At, Leaders: q.Leaders}, &own)
 	w.failures.add(&own, earlier)
 

@@ -59,6 +59,8 @@ type LeaderReading struct {
 	Busy                   []uint64 // the members that have records, as hashes of their ids
 
 	Retrying int64 `json:",omitzero"` // the part of Delayed that waits for a retry
+	// Of the queue's last jobs here, these have finished or wait for a retry. Release 0.7 does not send them.
+	NewestFinished, NewestRetrying int64 `json:",omitzero"`
 
 	// Workers without a connection are no members of the group. Leases is how many of their takes hold
 	// jobs, and Leasing says that one has asked for jobs lately.

@@ -67,7 +67,7 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 			Ready:    stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest,
 			Blocked: stats.Blocked, Limited: stats.Limited, Unread: stats.Unread, Renewed: stats.Renewed, Leases: stats.Leases, Leasing: stats.Leasing,
 			Gateways: stats.Gateways, Timed: true, Served: stats.Served, Serving: stats.Serving,
-			Retrying: stats.Retrying,
+			Retrying: stats.Retrying, NewestFinished: stats.Newest.Finished, NewestRetrying: stats.Newest.Retrying,
 		}}
 		r.TakesByWorker = countByWorker(stats.Takes)
 		for p := range stats.Partitions {

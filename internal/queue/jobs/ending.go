@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/queue/limiter"
+	"github.com/fanfold/fanfold/internal/queue/results"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -51,16 +52,18 @@ func (j *Job) addEnding(ctx context.Context, n Node, keepMillis int64) {
 	switch {
 	case j.Letter != nil:
 		j.Ending = queuewire.EndedDead
-		if r != nil && !strings.Contains(j.Failure, r.Failure) { // it was rewound, and has several dead letters
-			j.Failure = r.Failure
+		if r != nil && r.Ending == queuewire.EndedDead && !strings.Contains(j.Failure, r.Failure) { // it was rewound, and has several dead letters
+			j.takeDeath(r)
+		}
+		if r == nil && n.Now().Sub(j.Letter.Record.Timestamp).Milliseconds() > keepMillis {
+			j.Notes = append(j.Notes, "Its dead letter is older than the "+kept+" for which results are kept. If the queue was rewound since, the job may have succeeded.")
 		}
 	case r != nil && r.Succeeded() && !r.Expired(n.Now(), keepMillis):
 		j.Ending = queuewire.EndedWithResult
 		j.Result = r
 	case r != nil && r.Ending == queuewire.EndedDead && !r.Expired(n.Now(), keepMillis):
 		j.Ending = queuewire.EndedDead
-		j.Failure = r.Failure
-		j.Deliveries = int16(r.Attempt)
+		j.takeDeath(r)
 		j.Notes = append(j.Notes, "It has failed permanently, and has no open dead letter.")
 	case j.Unsure != nil:
 	case r == nil || r.Ending == queuewire.EndedWithoutResult:
@@ -68,6 +71,15 @@ func (j *Job) addEnding(ctx context.Context, n Node, keepMillis int64) {
 			"its worker does not record results; or its result has expired.")
 	default:
 		j.endWithoutResult("Its result has expired, because the queue keeps results for " + kept + ".")
+	}
+}
+
+// takeDeath shows the errors of a stored death.
+func (j *Job) takeDeath(r *results.Record) {
+	j.Failure = r.Failure
+	j.Deliveries = int16(r.Attempt)
+	if h, _ := r.History.Unpack(); len(h.Attempts) > 0 {
+		j.History = &h
 	}
 }
 

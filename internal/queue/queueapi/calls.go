@@ -45,6 +45,8 @@ func (s *Service) Answer(ctx context.Context, c Caller, call queuewire.Call) *qu
 		a.Removes, err = s.Preview(ctx, c, *call.Preview)
 	case call.Duplicates != nil:
 		a.Duplicates, err = s.FindDuplicates(ctx, c, *call.Duplicates)
+	case call.Ended != nil:
+		a.Ended, err = s.EndedJobs(ctx, c, Queue{Topic: call.Ended.Topic, Group: call.Ended.Group}, call.Ended.Jobs)
 	case call.Purge != nil:
 		a.Purged, err = s.purge(ctx, c, *call.Purge)
 	}

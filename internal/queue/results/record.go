@@ -21,7 +21,8 @@ import (
 //	worker | task | value error
 //
 // Other endings have the header EndingHeader and the version 2, so that neither release 0.7 nor a user's consumer takes
-// them for successes. They have no value, and two more texts: the ending and the job's last error.
+// them for successes. They have no value, and three more texts: the ending, the job's last error and its packed
+// history, which may be missing.
 //
 // Later releases may append fields without changing the version.
 const (
@@ -47,6 +48,8 @@ type Record struct {
 	Ending queuewire.Ending
 	// Failure is the last error of a dead job.
 	Failure string
+	// History has the attempts of a dead job.
+	History queuewire.PackedHistory
 }
 
 // Succeeded reports whether the record is the result of a success.
@@ -55,10 +58,13 @@ func (r *Record) Succeeded() bool { return r.Ending == "" || r.Ending == queuewi
 // AppendHeader appends the value of the record's header.
 func (r *Record) AppendHeader(b []byte) []byte {
 	version := byte(successVersion)
-	texts := append(make([]string, 0, 5), r.Worker, r.Task, r.ValueError)
+	texts := append(make([]string, 0, 6), r.Worker, r.Task, r.ValueError)
 	if !r.Succeeded() {
 		version = endingVersion
 		texts = append(texts, string(r.Ending), r.Failure)
+		if r.History != "" {
+			texts = append(texts, string(r.History))
+		}
 	}
 	b = append(b, version)
 	b = binary.AppendVarint(b, r.Offset)
@@ -100,6 +106,9 @@ func Parse(header, value []byte) *Record {
 	if ok && header[0] == endingVersion {
 		r.Ending = queuewire.Ending(text())
 		r.Failure = text()
+		if len(from.Rest) > 0 {
+			r.History = queuewire.PackedHistory(text())
+		}
 		ok = !r.Succeeded()
 	}
 	if !ok || from.Err != nil || len(value) > 0 && !json.Valid(value) {

@@ -34,6 +34,10 @@ func TestStoredDeath(t *testing.T) {
 	if written := got.AppendHeader(nil); string(written) != storedDeath {
 		t.Errorf("wrote %q", written)
 	}
+	got = Parse([]byte(storedDeath+"\x08past"), nil)
+	if got == nil || got.History != "past" || string(got.AppendHeader(nil)) != storedDeath+"\x08past" {
+		t.Errorf("with a history: %+v", got)
+	}
 }
 
 func FuzzParse(f *testing.F) {

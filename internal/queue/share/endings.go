@@ -16,9 +16,10 @@ type Ending struct {
 	Offset int64
 	// Kind is EndedWithoutResult for a dead job that was redriven, so that its death no longer counts.
 	Kind queuewire.Ending
-	// Cause and Reason say why a job is dead.
-	Cause  Cause
-	Reason string
+	// Cause, Reason and History say why a job is dead.
+	Cause   Cause
+	Reason  string
+	History queuewire.PackedHistory
 	queuewire.Result
 }
 
@@ -36,7 +37,7 @@ func (p *Partition) noteEnding(s span, e Ending) {
 	e.FinishedMillis = p.wall(p.now).UnixMilli()
 	for e.Offset = s.first; e.Offset <= s.last; e.Offset++ {
 		p.endings.all = append(p.endings.all, e)
-		p.endings.bytes += endingOverhead + len(e.Value) + len(e.ValueError) + len(e.Reason)
+		p.endings.bytes += endingOverhead + len(e.Value) + len(e.ValueError) + len(e.Reason) + len(e.History)
 	}
 }
 
@@ -67,7 +68,8 @@ func (p *Partition) die(s span, cause Cause, reason string) {
 		return
 	}
 	p.countDeaths(s, cause)
-	p.noteEnding(s, Ending{Kind: queuewire.EndedDead, Cause: cause, Reason: reason, Result: queuewire.Result{Attempt: p.runs.at(s.first).attempts()}})
+	r := p.runs.at(s.first)
+	p.noteEnding(s, Ending{Kind: queuewire.EndedDead, Cause: cause, Reason: reason, History: r.history, Result: queuewire.Result{Attempt: r.attempts()}})
 	p.awaitResult(s, "") // their worker may not ack them any more
 }
 

@@ -235,6 +235,7 @@ func (p *Partition) runOf(b Batch) run {
 		p.awaitRenewal(&r, failoverGrace)
 	default:
 		r.notBefore = b.NotBefore.UnixMilli()
+		r.started = b.Attempt.StartedMillis
 	}
 	if r.owner != nil {
 		r.owner.worker = b.Attempt.Worker

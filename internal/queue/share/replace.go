@@ -14,6 +14,8 @@ import (
 // Only the result is stored: a replaced record is finished. A new leader reads the unfinished records again, and delivers
 // nothing until it has done so (ReadBeforeDelivering). It then repeats every replacement that a crash has lost, because
 // the wait is measured between the records' timestamps, and can only seem shorter without the finished records.
+// A delayed record also stores when its key was first due (storeDue). Otherwise each new leader would begin the delay
+// anew, and a key with a long one might never run.
 
 // Update is a record that can replace an earlier one with its key, and can be replaced by a later one.
 type Update struct {
@@ -114,6 +116,9 @@ func (p *Partition) seeUpdate(u Update) {
 	fresh := p.waitingSince(&u)
 	w, known := p.waitingKeys[key]
 	sameKey := known && w.check == u.Check
+	if sameKey {
+		p.followReschedules(&w)
+	}
 	if overtakesKept := sameKey && u.Offset > w.newest && u.overtakes(w.keptDue) && p.isNew(w.kept); overtakesKept {
 		p.replace(key, w.kept)
 		w.due = min(w.due, u.Published-p.cfg.ReplaceFor.Milliseconds()) // the key is still overdue
@@ -141,17 +146,63 @@ func (p *Partition) seeUpdate(u Update) {
 		w.published = min(w.published, fresh.published)
 		w.due = min(w.due, fresh.due)
 		w.dueHere = min(w.dueHere, fresh.dueHere)
+		p.storeDue(&w)
 	}
 	p.waitingKeys[key] = w
 }
 
+// storeDue stores when a key was first due with its newest record, if that record is delayed until later. The delay is
+// stored anyway, so this needs no further write.
+func (p *Partition) storeDue(w *waitingKey) {
+	if r := p.at(w.newest); !p.cfg.RecordsAttempts || r.notBefore <= w.due || r.started == w.due {
+		return
+	}
+	p.changeInMemory(w.newest, w.newest, func(r *run) { r.started, r.round = w.due, p.round })
+	p.markDirty(w.newest, w.newest)
+}
+
+// followReschedules puts the times that an operator has set in place of those in the records' headers.
+func (p *Partition) followReschedules(w *waitingKey) {
+	if due, ok := p.rescheduledTo(w.kept); ok {
+		w.keptDue = due
+	}
+	due, ok := p.rescheduledTo(w.newest)
+	if !ok {
+		return
+	}
+	w.newestDue = due
+	if due > w.due {
+		w.due = due
+		w.dueHere = p.dueHere(due)
+	}
+}
+
+// rescheduledTo returns the time that an operator has set for a new record, or 0 if that time has come.
+func (p *Partition) rescheduledTo(offset int64) (due int64, ok bool) {
+	if !p.isNew(offset) {
+		return 0, false
+	}
+	r := p.at(offset)
+	return r.notBefore, r.cause.isRescheduled()
+}
+
 // waitingSince returns the state of a key whose only waiting record is u.
 func (p *Partition) waitingSince(u *Update) waitingKey {
-	delayLeft := time.UnixMilli(u.Due).Sub(p.wall(p.now))
-	return waitingKey{
+	w := waitingKey{
 		check: u.Check, newest: u.Offset, newestDue: u.Due, kept: noRecord,
-		published: u.Published, due: max(u.Published, u.Due), dueHere: p.after(min(max(delayLeft, 0), queuewire.MaxDelay)),
+		published: u.Published, due: max(u.Published, u.Due), dueHere: p.dueHere(u.Due),
 	}
+	if stored := p.at(u.Offset).started; stored != 0 && stored < w.due {
+		w.due = stored
+		w.dueHere = min(w.dueHere, p.dueHere(stored))
+	}
+	return w
+}
+
+// dueHere converts a due time to this leader's clock. A time in the past becomes now.
+func (p *Partition) dueHere(due int64) instant {
+	delayLeft := time.UnixMilli(due).Sub(p.wall(p.now))
+	return p.after(min(max(delayLeft, 0), queuewire.MaxDelay))
 }
 
 // keeps reports whether the newest record of earlier is exempt from replacement by later. w is the state of their key.

@@ -193,6 +193,42 @@ func TestDebouncedKeyRunsDespiteSteadyUpdates(t *testing.T) {
 	}
 }
 
+func TestDebouncedKeyRunsDespiteNewLeaders(t *testing.T) {
+	run := func(crashEvery int) (ran []int64) {
+		u := newUpdates()
+		u.delay = time.Hour
+		for minute := 1; minute <= 300; minute++ {
+			u.publish(1)
+			u.now = u.now.Add(time.Minute)
+			u.Tick(u.now)
+			ran = append(ran, u.drain()...)
+			if minute%crashEvery == 0 {
+				u.crash()
+			}
+		}
+		return ran
+	}
+	undisturbed := run(1000)
+	if got := run(7); len(got) == 0 || !slices.Equal(got, undisturbed) {
+		t.Errorf("ran %v with a new leader every 7 minutes, and %v without", got, undisturbed)
+	}
+}
+
+func TestRescheduledJobIsReplaced(t *testing.T) {
+	u := newUpdates()
+	u.delay = time.Minute
+	u.publish(1)
+	u.Reschedule(u.now, 0, u.now.Add(48*time.Hour), nil)
+	u.now = u.now.Add(time.Hour)
+	u.delay = 0
+	u.publish(1)
+	ran := u.drain()
+	u.now = u.now.Add(48 * time.Hour)
+	if ran = append(ran, u.drain()...); !slices.Equal(ran, []int64{1}) {
+		t.Errorf("ran %v, want only the newer job", ran)
+	}
+}
+
 func TestDebouncedKeyRunsDespiteVaryingDelays(t *testing.T) {
 	u := newUpdates()
 	random := rand.New(rand.NewPCG(1, 1))

@@ -60,3 +60,30 @@ func (r *run) latestError() (text, detail string) {
 	}
 	return text, detail
 }
+
+// Newest returns the outcomes of the last records that have been delivered: how many of up to n are finished, and how
+// many wait for a retry. Unlike the counters, this follows from the stored state, so it outlasts a restart.
+func (p *Partition) Newest(n int64) (finished, retrying int64) {
+	if p.retrying == 0 {
+		return min(n, p.start), 0
+	}
+	// Waiting records may follow the delivered ones in any number, so the search has a limit.
+	const mostRuns = 1024
+	next := p.end - 1
+	for runs := 0; next >= p.start && finished+retrying < n && runs < mostRuns; runs++ {
+		r := p.runs.at(next)
+		switch left := n - finished - retrying; {
+		case r.page != nil:
+			retrying += min(int64(r.page.retries), left)
+		case r.status.finished():
+			finished += min(r.size(), left)
+		case r.isRetrying():
+			retrying += min(r.size(), left)
+		}
+		next = r.first - 1
+	}
+	if next < p.start {
+		finished += min(p.start, n-finished-retrying)
+	}
+	return finished, retrying
+}

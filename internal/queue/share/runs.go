@@ -17,7 +17,7 @@ type run struct {
 	since     instant // when it was acquired; 0: not known
 	began     instant // when its running time began, unless it waits; it may be 0 or less
 	cutOffAt  instant // when a pushed run is cut off unless it is renewed; 0 for all other runs
-	started   int64   // when the attempt of an acquired run started, in Unix milliseconds; 0: not known
+	started   int64   // when the attempt of an acquired run started, in Unix milliseconds; 0: not known. For a new run, see storeDue
 	// round is the round of writes that will store this state, or 0 if it is stored already.
 	round      uint64
 	deadLetter int64  // for Archiving: number of the first record's dead letter; 0: it has none yet
@@ -70,7 +70,7 @@ func (r *run) follows(before *run) bool {
 		return r.hasPastOf(before) &&
 			(r.deadLetter == 0 && before.deadLetter == 0 || before.deadLetter != 0 && r.deadLetter == before.deadLetter+before.size())
 	}
-	return r.hasPastOf(before) && r.notBefore == before.notBefore && r.blocked == before.blocked
+	return r.hasPastOf(before) && r.notBefore == before.notBefore && r.started == before.started && r.blocked == before.blocked
 }
 
 // hasPastOf reports whether the earlier deliveries of two runs have left them in the same state.

@@ -98,7 +98,7 @@ type Batch struct {
 // OpenAttempt is what the next leader needs to record the end of an attempt.
 type OpenAttempt struct {
 	Worker        Worker
-	StartedMillis int64 // since 1970
+	StartedMillis int64 // since 1970; for a delayed record without an owner, when its key was first due (replace.go)
 	ShuttingDown  bool  // see ExtendInShutdown
 	Alone         bool  // see ExtendAlone
 }

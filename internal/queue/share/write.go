@@ -119,6 +119,7 @@ func (p *Partition) batch(r *run) Batch {
 	}
 	if r.held() {
 		b.NotBefore = time.UnixMilli(r.notBefore)
+		b.Attempt.StartedMillis = r.started
 	}
 	if r.status == Acquired && r.owner.looks {
 		b.Status = Available

@@ -66,8 +66,8 @@ func (p *Partition) startResults() {
 	})
 }
 
-// recordDeaths stores the endings of dead letters, which must not be confirmed before. It tries only once, because the
-// writers of dead letters are shared by all queues.
+// recordDeaths stores the endings of dead letters, which must not be confirmed before. The caller holds one of the
+// node's slots for writing dead letters. Other queues get it meanwhile, because the results topic may be unavailable.
 func (p *Partition) recordDeaths(ctx context.Context, dead []share.DeadLetter) error {
 	keeps := false
 	if p.withShare(func(*share.Partition) { keeps = p.mu.config.KeepsResults }) || !keeps {
@@ -75,11 +75,14 @@ func (p *Partition) recordDeaths(ctx context.Context, dead []share.DeadLetter) e
 	}
 	endings := make([]share.Ending, len(dead))
 	for i, l := range dead {
-		endings[i] = share.Ending{Offset: l.Offset, Kind: queuewire.EndedDead, Cause: l.Cause, Reason: l.Reason}
+		endings[i] = share.Ending{Offset: l.Offset, Kind: queuewire.EndedDead, Cause: l.Cause, Reason: l.Reason, History: l.History}
 		endings[i].FinishedMillis = p.hub.Wall().UnixMilli()
 		endings[i].Attempt = int(l.Deliveries)
 	}
-	if err := p.hub.cfg.StoreResults(ctx, p.key, p.resultRecords(endings)); err != nil {
+	records := p.resultRecords(endings)
+	<-p.hub.deadLetterSlots
+	defer func() { p.hub.deadLetterSlots <- struct{}{} }()
+	if err := p.hub.cfg.StoreResults(ctx, p.key, records); err != nil {
 		return fmt.Errorf("record their jobs' endings: %w", err)
 	}
 	return nil
@@ -129,6 +132,7 @@ func (p *Partition) resultRecords(endings []share.Ending) []results.Record {
 		*r = results.Record{Offset: e.Offset, LogEnd: logEnd, Result: e.Result, Ending: e.Kind}
 		if e.Kind == queuewire.EndedDead {
 			r.Failure = cmp.Or(e.Reason, causes[e.Cause])
+			r.History = e.History
 		}
 		job, err := source.record(p.log, r.Offset)
 		if err != nil { // the ending matters more than these details

@@ -42,12 +42,17 @@ type Stats struct {
 	// Gateways has the hash of each of these leases that stands for AMQP's consumers. Serving lacks their jobs.
 	Gateways []uint64
 	Serving  share.Serving
+	// Newest has the outcomes of the queue's last jobs in these partitions. Only StatsOf fills it.
+	Newest struct{ Finished, Retrying int64 }
 	// Flows covers the time since the previous call of StatsOf, for the partitions in which jobs or
 	// fetches have waited. Only StatsOf fills it.
 	Flows []share.Flow
 	// Spared has the partitions in which an unfinished job keeps finished ones on disk. StatsOf does not fill it.
 	Spared map[int32]Spared
 }
+
+// newestJobs is about how many jobs of a queue Stats.Newest covers in all partitions together.
+const newestJobs = 200
 
 // leasingFor is how long a take shows that there is a worker. It is longer than a long poll.
 const leasingFor = 45 * time.Second
@@ -177,6 +182,10 @@ func (p *Partition) collectCounters() {
 
 // stats returns the partition's counts and start offset, and adds what workers hold to s.
 func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
+	newest := int64(newestJobs)
+	if p.hub.cfg.Partitions != nil {
+		newest = 1 + newestJobs/int64(max(1, p.hub.cfg.Partitions(p.key.Topic)))
+	}
 	p.mu.Lock()
 	defer p.unlock()
 	if p.usable() != nil {
@@ -201,6 +210,9 @@ func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
 		}
 		s.Renewed += p.mu.share.Renewed()
 		s.Serving.Add(p.mu.share.Serving())
+		finished, retrying := p.mu.share.Newest(newest)
+		s.Newest.Finished += finished
+		s.Newest.Retrying += retrying
 		for member := range p.mu.share.Owners {
 			h := fnv.New64a()
 			_, _ = h.Write([]byte(member)) // never fails

@@ -85,7 +85,7 @@ def freeze():
 @tasks.task(queue="q")
 def compute():
     note("compute")
-    ctypes.PyDLL(None).sleep(13)  # longer than a child may be frozen beside other jobs
+    ctypes.PyDLL(None).sleep(18)  # longer than a child may be frozen beside other jobs
     note("computed")
 
 @tasks.task(queue="q")

@@ -244,7 +244,9 @@ func TestLastEndingCounts(t *testing.T) {
 		die("second error")
 		s.want(1, "DELETE /v1/jobs/q:0:1", "", http.StatusOK)
 		s.losePower()
-		s.wantEnding("q:0:1?wait=30s", queuewire.EndedDead, "second error")
+		if j := s.wantEnding("q:0:1?wait=30s", queuewire.EndedDead, "second error"); j.History == nil {
+			t.Error("the job's history has gone with its dead letter")
+		}
 
 		s.publish(1, "", "job")
 		die("third error")

@@ -25,7 +25,8 @@ var levelReaders = []string{
 	"internal/backup/cuts/hold.go",             // the hold of a running cluster is new in 0.7
 	"internal/queue/lease/next_take.go",        // acks that name their next take are new in 0.7
 
-	"internal/queue/admin.go", // the cause of a refused redrive is new in 0.8
+	"internal/queue/admin.go",             // the cause of a refused redrive is new in 0.8
+	"internal/queue/queueapi/job_wait.go", // checking many jobs at once is new in 0.8
 }
 
 // A node serves only at node.ServingFeatureLevel or above. So other code needs a check only for a feature of a higher

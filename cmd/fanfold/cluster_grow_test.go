@@ -54,4 +54,9 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	if len(nodes[1].logged("was removed from the cluster")) == 0 {
 		t.Errorf("a node that was removed is not told so: %s", nodes[1].logged("fanfold:"))
 	}
+	nodes[1].via = []string{"env", "NOTIFY_SOCKET=@fanfold-nobody"}
+	nodes[1].launch()
+	if status, err := end(); status != exitUsage || err != nil {
+		t.Errorf("systemd would restart a node that was removed: status %d, %v", status, err)
+	}
 }

@@ -255,7 +255,7 @@ func TestWaitingForMovesThatAreCancelled(t *testing.T) {
 	if result := decode[admin.PlanResult](t, r.stdout); r.status != exitFailed || result.Done || !result.Executed {
 		t.Errorf("%+v", r)
 	}
-	want(t, r.stderr, "fanfold: 1 partition is not on the nodes of the plan: clicks:0: somebody cancelled or changed what was moving\n")
+	want(t, r.stderr, "fanfold: 1 partition is not on the nodes of the plan: clicks:0: somebody cancelled or changed what was moving; to finish anyway, run the command again\n")
 
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"strings"
@@ -22,7 +23,7 @@ func underSystemd() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
 // withoutRestart gives the error of a node that was removed from its cluster the exit status of a wrong setting, after
 // which systemd does not restart it. Otherwise the node would join as a new one as soon as its data was deleted.
 func withoutRestart(err error) error {
-	if underSystemd() && node.IsRemoved(err) {
+	if _, expelled := errors.AsType[node.ExpelledError](err); expelled && underSystemd() {
 		return usagef("%v", err)
 	}
 	return err

@@ -88,12 +88,6 @@ type finalError struct {
 
 func (e finalError) Error() string { return e.text }
 
-// IsRemoved reports whether an error says that this node's data directory was removed from its cluster. Other nodes
-// send only the text of a refusal.
-func IsRemoved(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "was removed from the cluster")
-}
-
 // form brings this node into a cluster, unless it belongs to one already. found says that
 // the node begins a new one.
 func (n *Node) form(ctx context.Context, metadataDir string) (found bool, err error) {

@@ -22,6 +22,11 @@ import (
 // cause says why. The process should then end.
 func (n *Node) Membership() context.Context { return n.membership }
 
+// ExpelledError means that the node's own cluster refuses it, and will do so again after a restart.
+type ExpelledError struct{ error }
+
+func (e ExpelledError) Unwrap() error { return e.error }
+
 // refusedBy notes that a peer refuses this node.
 func (n *Node) refusedBy(node int32) {
 	select {
@@ -45,7 +50,7 @@ func (n *Node) runMembership(ctx context.Context) {
 		n.knownMu.Unlock()
 		err := n.joinThrough(ctx, address, false)
 		if final := (finalError{}); errors.As(err, &final) && final.clusterID == n.ownCluster() {
-			n.expel(err)
+			n.expel(ExpelledError{err})
 			return
 		}
 		if !wait.For(ctx, metadataPatience) {
@@ -77,8 +82,11 @@ func (n *Node) joinAgain(ctx context.Context) error {
 	}
 	for range addresses {
 		err := <-answers
-		if final := (finalError{}); err == nil || errors.As(err, &final) && final.clusterID == n.ownCluster() {
-			return err
+		if err == nil {
+			return nil
+		}
+		if final := (finalError{}); errors.As(err, &final) && final.clusterID == n.ownCluster() {
+			return ExpelledError{err}
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ func (l toldLeases) HandOver(_ context.Context, topic [16]byte, partition int32)
 
 func (toldLeases) Stop(context.Context) {}
 
-// A move ends a term when the second voter comes, and when the leader goes.
+// A move keeps the term when the second voter comes, and ends it when the leader goes.
 func TestLeasesAreToldOfMoves(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		c := newTestCluster(t, 2)
@@ -36,19 +36,25 @@ func TestLeasesAreToldOfMoves(t *testing.T) {
 		id := replication.GroupID{Topic: n.Image().Topic("jobs").ID}
 		var epochs sync.Map
 		n.SetLeases(toldLeases{n, &epochs})
-		for _, to := range [][]int32{{1, 2}, {2}} {
-			before := n.Leader(id.Topic, 0)
+		before := n.Leader(id.Topic, 0)
+		move := func(to ...int32) {
 			_, err := n.Propose(t.Context(), &cluster.ReassignPartitions{Items: []cluster.Reassignment{{Topic: id.Topic, Nodes: to}}})
 			must(t, err)
-			c.eventually("the next term", func() error {
-				if l := n.Leader(id.Topic, 0); l.Node < 0 || l.Epoch <= before.Epoch {
-					return fmt.Errorf("the leader is %+v", l)
+			c.eventually("the end of the move", func() error {
+				p := n.Image().Topic("jobs").Partitions[0]
+				if l := n.Leader(id.Topic, 0); l.Node != to[0] || p.Target != nil || len(p.Replicas) != len(to) {
+					return fmt.Errorf("the leader is %+v, and the partition %+v", l, p)
 				}
 				return c.inSync()
 			})
-			if _, told := epochs.Load(before.Epoch); !told && before.Node == 1 {
-				t.Errorf("the move to %v has ended epoch %d, and its locks were not stored", to, before.Epoch)
-			}
+		}
+		move(1, 2)
+		if now := n.Leader(id.Topic, 0); now.Epoch != before.Epoch {
+			t.Errorf("a second replica has caused an election: the leader was %+v, and is %+v", before, now)
+		}
+		move(2)
+		if _, told := epochs.Load(before.Epoch); !told {
+			t.Errorf("the move has ended epoch %d, and its locks were not stored", before.Epoch)
 		}
 	})
 }

@@ -86,16 +86,9 @@ def freeze():
 def compute():
     note("compute")
     ctypes.PyDLL(None).sleep(18)  # longer than a child may be frozen beside other jobs
-    note("computed")
-
-@tasks.task(queue="q")
-def stall():
-    try:
-        note("stall")
-        with open("pipe") as pipe:  # it blocks until the test opens the other end
-            note("resumed", read=pipe.read())
-    finally:
-        note("unwound")
+    time.sleep(0.5)  # other work, during which the worker checks its leases
+    if not current_job().stopped.is_set():
+        note("computed")
 
 @tasks.task(queue="q")
 async def block_loop():
@@ -505,20 +498,6 @@ class Retiring(Processes):
         self.write("gate")
         self.broker.await_success("other")
         self.assertEqual([event["pid"] for event in self.events("held")], [waiting["pid"]])
-
-    def test_a_hanging_job_does_not_resume_beside_a_long_one(self):
-        self.client.declare("q", max_deliveries=1, max_running_time=1)
-        os.mkfifo(self.dir / "pipe")
-        self.enqueue("hold", "other")
-        self.worker()
-        self.events("hold")
-        self.enqueue("stall")
-        self.await_log("has started", 2)
-        (self.dir / "pipe").write_text("")
-        self.events("unwound")
-        self.assertEqual(self.events("resumed", 0), [])
-        self.write("gate")
-        self.broker.await_success("other")
 
     def test_the_log_survives_the_logging_configuration(self):
         self.write("app.py", APPLICATION + "import logging.config; logging.config.dictConfig({'version': 1})")

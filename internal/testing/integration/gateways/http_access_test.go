@@ -123,6 +123,7 @@ func TestRoutesAndPrincipals(t *testing.T) {
 		"POST /v1/queues/{name}/retry-now": keepers,
 
 		"GET /v1/queues/{name}/jobs":     workers,
+		"POST /v1/queues/{name}/ended":   workers,
 		"GET /v1/jobs/{job}":             workers,
 		"DELETE /v1/jobs/{job}":          keepers,
 		"POST /v1/jobs/{job}/cancel":     keepers,
@@ -166,6 +167,8 @@ func TestRoutesAndPrincipals(t *testing.T) {
 					body = fmt.Sprintf(`{"receipts":[%q]}`, taken.Receipt)
 				case "snooze":
 					body = fmt.Sprintf(`{"receipts":[%q],"delay":"1m"}`, taken.Receipt)
+				case "ended":
+					body = `{"jobs":["q:0:0"]}`
 				case "batch":
 					body = `{"messages":[{}]}`
 				}

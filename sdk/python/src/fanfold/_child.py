@@ -204,10 +204,6 @@ class WorkerProcess:
         healthy = [call for call in calls if not hangs(call) and not (is_hopeless and call in stalled)]
         if is_hopeless:
             self._retire("has an async task that blocks the event loop (use a plain function)")
-        if self._state > State.WORKING:
-            # A hanging task that lives on beside healthy jobs must not resume after its retry has run.
-            for call in filter(hangs, calls):
-                call.interrupt()
         if healthy and monotonic() > self._warn_at:
             self._warn_at = monotonic() + WARN_EVERY
             names = ", ".join(sorted(call.leases[0].name for call in healthy))

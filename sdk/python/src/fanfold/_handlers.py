@@ -18,7 +18,7 @@ from ._leases import ACK, Lease, Verdict
 from ._log import log
 from ._middleware import check_middleware, is_async, run_async, run_plain
 from ._options import Decode, Middleware
-from ._threads import Loop, raise_in_thread, start_thread
+from ._threads import Loop, start_thread
 from ._wire import leaves_of, text_of
 
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
@@ -35,10 +35,6 @@ def _unwrapped(error: BaseException) -> BaseException:
     return leaves[0] if all(choice_of(leaf) for leaf in leaves) else error
 
 
-class Interrupted(BaseException):
-    """Ends a handler that ignores its stop. Like KeyboardInterrupt, it passes `except Exception`."""
-
-
 class Call:
     """One call of the handler. The handler's thread writes `verdicts`, and the worker reads them afterwards."""
 
@@ -51,7 +47,6 @@ class Call:
         self.task: asyncio.Task[None] | None = None
         self.needs_loop = False  # it cannot continue while the program's loop is blocked
         self.fatal: BaseException | None = None  # it ends the worker
-        self.thread: int | None = None  # its id, while it runs a plain handler that has not been interrupted
         self._claim = threading.Lock()
 
     @property
@@ -117,12 +112,6 @@ class Call:
         if task and all(lease.stop_reason for lease in self.leases) and not task.get_loop().is_closed():
             self.task = None
             task.get_loop().call_soon_threadsafe(self._cancel, task)
-
-    def interrupt(self) -> None:
-        """Raises Interrupted in a plain handler, once. A blocking call is not cut short, so it raises afterwards."""
-        thread, self.thread = self.thread, None
-        if thread is not None:
-            raise_in_thread(thread, Interrupted)
 
     def _cancel(self, task: asyncio.Task[None]) -> None:
         """It runs on the handler's loop, so a handler that blocks the loop until it returns has not seen the stop."""
@@ -252,11 +241,7 @@ class Handlers:
             call.end(error, self._batches)
 
     def _invoke_plain(self, call: Call, argument: object) -> object:
-        call.thread = threading.get_ident()
-        try:
-            result = self._handler(argument)
-        finally:
-            call.thread = None
+        result = self._handler(argument)
         if result is None:  # the usual case, for which isawaitable is slow
             return None
         if inspect.isawaitable(result):  # from a lambda or a decorator around an async function

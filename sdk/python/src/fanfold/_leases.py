@@ -133,6 +133,7 @@ class Lease:
         self.report: Report | None = None  # extensions repeat it until the broker has responded
         self.repeats_ack = False  # it only carries the receipt of an earlier success
         self.handed_over = False  # another process runs the job and acknowledges it, so this one only extends it
+        self.adopted = False  # another process extends it too, so it outlasts a freeze of this one
         self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
         self.is_copy = False  # it was pickled, as for a process pool, so the worker does not see its changes
@@ -373,7 +374,7 @@ class Leases:
         due = [lease for lease in self.held if now >= lease.extend_at]
         for lease in due:
             # The extensions go on: if the lease has survived, the job must not start elsewhere while its handler runs.
-            if now - lease.confirmed_at >= max(lease.visibility, FAILOVER + lease.interval):
+            if not lease.adopted and now - lease.confirmed_at >= max(lease.visibility, FAILOVER + lease.interval):
                 doubt = FanfoldError("lease_ended", "the lease was not extended in time, so the job may run again")
                 lease.stop(doubt, sure=False)
         # A partition without a leader must not hold up the extensions of the others.

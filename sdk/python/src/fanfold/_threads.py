@@ -7,7 +7,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 
 from ._wire import T
 
@@ -57,14 +57,6 @@ def start_thread(name: str, run: Callable[[], object]) -> None:
             threading.Thread(target=run, name=name, daemon=True).start()
     except RuntimeError as cause:
         raise RuntimeError(f"{cause}; if the main thread has ended, let it join the thread of subscribe") from cause
-
-
-def raise_in_thread(thread: int, exception: type[BaseException]) -> None:
-    """Makes a thread raise at its next bytecode. It does nothing for a green thread, or outside CPython."""
-    with suppress(ImportError, AttributeError):
-        import ctypes  # some builds of Python lack it
-
-        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), ctypes.py_object(exception))
 
 
 async def in_thread(function: Callable[[], T]) -> T:

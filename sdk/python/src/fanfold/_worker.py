@@ -472,7 +472,9 @@ class Worker:
 
     async def adopt(self, taken: Json, keep_results: bool) -> None:
         """Runs a marked job that another process has taken."""
-        await self._run_marked(self._leases.add(taken, monotonic(), True, keep_results), Turn(math.inf))
+        lease = self._leases.add(taken, monotonic(), True, keep_results)
+        lease.adopted = True
+        await self._run_marked(lease, Turn(math.inf))
 
     async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:

@@ -327,7 +327,11 @@ func (n *Node) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := n.Propose(ctx, cmd); err != nil {
+	_, err = n.Propose(ctx, cmd)
+	switch {
+	case err != nil && n.mesh != nil && !isFinal(err):
+		return fmt.Errorf("register this node: %w; check that the other nodes can reach it at %s (--peer-advertise)", err, n.opts.Peers.Advertise)
+	case err != nil:
 		return fmt.Errorf("register this node: %w", err)
 	}
 	return n.leaveOutIDs(ctx)

@@ -194,8 +194,8 @@ func (g *Group) needs(node int32) bool {
 			others++
 		}
 	}
-	if !votes { // it cannot make up for a voter that is only slow
-		return g.workingVoters() < int(g.minInSync.Load())
+	if !votes { // it cannot make up for a voter that is only slow, and a new replica does not know the voters yet
+		return g.mu.term != 0 && g.workingVoters() < int(g.minInSync.Load())
 	}
 	return others < max(election.Majority(voters), min(int(g.minInSync.Load()), voters))
 }

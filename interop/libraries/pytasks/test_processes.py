@@ -240,13 +240,16 @@ class Stopping(Processes):
     def test_an_applications_own_exit_at_a_signal_spares_the_running_jobs(self):
         self.write("app.py", APPLICATION + "\nsignal.signal(signal.SIGTERM, lambda *_: sys.exit(0))\n")
         self.enqueue("hold", "other")
+        self.enqueue("bystander")
         worker = self.worker()
         self.events("hold")
+        self.events("bystander")
         worker.terminate()
-        self.await_log("running jobs: 1")
+        self.await_log("running jobs: 1", 2)
         self.write("gate")
         self.exits(worker, 0)
         self.broker.await_success("other")
+        self.broker.await_success("q")
 
     def test_a_job_goes_back_after_the_grace_period(self):
         job = self.enqueue("hold", "other")
@@ -574,7 +577,7 @@ class Freezing(Processes):
 
     def test_a_long_call_that_holds_the_gil_completes_no_job_twice(self):
         for queue in ("q", "other"):
-            self.client.declare(queue, visibility=2)
+            self.client.declare(queue, visibility=12)
         self.enqueue("hold", "other")
         self.enqueue("compute")
         self.worker()
@@ -586,13 +589,25 @@ class Freezing(Processes):
         self.broker.await_success("other")
         self.assertEqual([len(self.events(name)) for name in ("computed", "held")], [1, 1])
 
+    def test_a_call_may_hold_the_gil_for_its_own_visibility_timeout(self):
+        self.client.declare("q", visibility=60)
+        self.client.declare("other", visibility=12)
+        self.enqueue("hold", "other")
+        self.worker()
+        self.events("hold")
+        self.enqueue("compute")
+        self.events("computed")
+        self.write("gate")
+        self.broker.await_success("q")
+        self.broker.await_success("other")
+        self.assertEqual([len(self.events(name)) for name in ("compute", "hold", "held")], [1, 1, 1])
+
     def test_frozen_children_make_room_for_their_replacements(self):
         self.client.declare("q", max_deliveries=1, visibility=2)
         for _ in range(4):
             self.enqueue("freeze")
         self.worker()
-        frozen = self.events("freeze", 4)
-        self.await_end_of(frozen[-1])
-        self.enqueue("quick")
+        for frozen in self.events("freeze", 2)[:2]:
+            self.await_end_of(frozen)
+        self.enqueue("quick", "other")
         self.events("quick")
-        self.assertTrue(is_running(frozen[0]["pid"]))

@@ -18,11 +18,12 @@ from ._handlers import Call
 from ._handover import receive_job, send_job
 from ._isolation import CONFIRM_WITHIN, participants
 from ._leases import Lease
+from ._ledger import Entry, Ledger
 from ._log import log
 from ._loop_monitor import LoopMonitor
 from ._signals import on_signals, signalled
-from ._supervisor import REPORT, TICK, UNRESPONSIVE_AFTER, WARN_EVERY, Order, State
-from ._wire import FanfoldError, text_of
+from ._supervisor import TICK, UNRESPONSIVE_AFTER, WARN_EVERY, Order, State
+from ._wire import FanfoldError, T, text_of
 from ._worker import HANGS_AFTER, Handover, Worker, hangs, observer
 
 BLOCKED_AFTER = 1.0  # the application's loop counts as blocked if one task has occupied it for this long
@@ -38,9 +39,29 @@ def _on_unhandled_signal(number: int, _: object) -> None:
         signal.raise_signal(signal.SIGTERM)
 
 
+def _entry_of(topic: str, lease: Lease) -> Entry:
+    expires_at = lease.confirmed_at + lease.visibility
+    overruns_at = math.inf if lease.verdict else lease.overruns_at
+    return Entry(topic, lease.taken["receipt"], lease.taken["partition"], lease.visibility, expires_at, overruns_at)
+
+
 class WorkerProcess:
-    def __init__(self, options: argparse.Namespace, parent: int, handover: int | None = None) -> None:
-        """With `handover`, the process takes no jobs, and runs only the suspect that it receives on that socket."""
+    def __init__(
+        self,
+        options: argparse.Namespace,
+        parent: int,
+        ledger: int,
+        handover: int | None = None,
+        guarded: int | None = None,
+    ) -> None:
+        """A process with one of the optional descriptors takes no jobs.
+
+        Args:
+            handover: The socket on which it receives the suspect that it runs.
+            guarded: The ledger of the frozen process whose leases it extends.
+        """
+        self._ledger = Ledger(ledger)
+        self._guarded = None if guarded is None else Ledger(guarded)
         self._parent = socket.socket(fileno=parent)
         self._parent.set_inheritable(False)
         self._parent.setblocking(False)
@@ -49,9 +70,7 @@ class WorkerProcess:
         self._state = State.STARTING
         self._workers: list[Worker] = []  # includes those that have ended, whose handlers may still run
         self._monitor = LoopMonitor()
-        self._handovers: set[asyncio.Future[Any]] = set()  # those that must finish before this process exits
-        self._jobs = 0  # how many jobs have run at once since the last tick, at most
-        self._visibility = 0.0  # the longest visibility timeout of those jobs
+        self._duties: set[asyncio.Future[Any]] = set()  # what must finish, apart from jobs, before this process exits
         self._jobs_done = 0
         self._is_crowded = False  # the parent could not start a replacement now
         self._warn_at = math.inf
@@ -66,9 +85,10 @@ class WorkerProcess:
             log.error("before its first job, the worker process %s; raise the limit", problem)
             return 1
         observer.set(self)
-        with on_signals(wanted=True):
-            log.info("worker process %d has started", os.getpid())
-            self._report(State.RETIRING if self._handover else State.WORKING)
+        with on_signals(wanted=True, defers_exit=True):
+            purpose = ", to extend the leases of a frozen process" if self._guarded else ""
+            log.info("worker process %d has started%s", os.getpid(), purpose)
+            self._report(State.RETIRING if self._handover or self._guarded else State.WORKING)
             watch = submit(self._watch())
             try:
                 self._monitor.run(work())
@@ -85,12 +105,9 @@ class WorkerProcess:
         self._workers.append(worker)
         worker.paused = self._state > State.WORKING
 
-    def before_call(self, call: Call) -> None:
-        is_second = self._jobs < 2 and any(worker.calls() for worker in self._workers)
-        if is_second or call.leases[0].visibility > self._visibility:
-            self._jobs = max(self._jobs, 1 + is_second)
-            self._visibility = max(self._visibility, call.leases[0].visibility)
-            self._report()
+    def note_leases(self, topic: str, leases: list[Lease]) -> None:
+        for lease in leases:
+            self._ledger.append(_entry_of(topic, lease))
 
     def after_call(self) -> None:
         self._jobs_done += 1
@@ -104,25 +121,26 @@ class WorkerProcess:
             self._retire(None)
 
     def hand_over(self, topic: str, lease: Lease, cancelled: Callable[[], bool]) -> asyncio.Future[Handover]:
-        def sent() -> None:
-            lease.handed_over = True
-            self._handovers.discard(sending)
+        return self._stay_for(send_job(self._parent, bytes([self._state]), topic, lease, cancelled))
 
-        sending = spawn(send_job(self._parent, self._packed_report(), topic, lease, cancelled, sent))
-        self._handovers.add(sending)
-        sending.add_done_callback(self._handovers.discard)
-        return sending
+    def _stay_for(self, work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+        task = spawn(work)
+        self._duties.add(task)
+        task.add_done_callback(self._duties.discard)
+        return task
+
+    async def _guard(self, entry: Entry) -> None:
+        await until(lambda: any(worker.topic == entry.topic for worker in self._workers))
+        for worker in [worker for worker in self._workers if worker.topic == entry.topic]:
+            await worker.guard(entry)
 
     def _calls(self) -> list[Call]:
         return [call for worker in self._workers for call in worker.calls()]
 
-    def _packed_report(self) -> bytes:
-        return REPORT.pack(self._state, self._jobs, self._visibility)
-
     def _report(self, state: State = State.STARTING) -> None:
         self._state = max(self._state, state)
         try:
-            self._parent.send(self._packed_report())
+            self._parent.send(bytes([self._state]))
         except BlockingIOError:  # the parent is suspended
             pass
         except OSError:  # the parent has died
@@ -163,9 +181,11 @@ class WorkerProcess:
     async def _watch(self) -> None:
         """Runs in the library's thread, so it works even if an async task blocks the main thread."""
         if self._handover:
-            receiving = spawn(receive_job(self._handover, self._workers))
-            self._handovers.add(receiving)
-            receiving.add_done_callback(self._handovers.discard)
+            self._stay_for(receive_job(self._handover, self._workers))
+        if self._guarded:
+            self._stay_for(sleep(math.inf))  # the parent ends a guard
+            for entry in self._guarded.read():
+                spawn(self._guard(entry))
         while not participants:
             self._report()
             await sleep(TICK)
@@ -177,9 +197,7 @@ class WorkerProcess:
             self._retire_if_used_up()
             if signalled():  # if only this process has got the signal, it needs a replacement
                 self._state = max(self._state, State.RETIRING)
-            calls = self._calls()
-            self._jobs = len(calls)
-            self._visibility = max((call.leases[0].visibility for call in calls), default=0)
+            self._ledger.replace(_entry_of(w.topic, lease) for w in self._workers for lease in w.extended_leases())
             self._report()
             await self._wind_down()
             await sleep(TICK)
@@ -208,7 +226,7 @@ class WorkerProcess:
             self._warn_at = monotonic() + WARN_EVERY
             names = ", ".join(sorted(call.leases[0].name for call in healthy))
             log.warning("worker process %d is retiring, and still waits for these jobs: %s", os.getpid(), names)
-        if self._state is State.WORKING or healthy or (self._handovers and not is_hopeless):
+        if self._state is State.WORKING or healthy or (self._duties and not is_hopeless):
             return
         if is_hopeless:
             log.warning("worker process %d exits, because its event loop is still blocked", os.getpid())

@@ -1,6 +1,7 @@
 """What `python -m fanfold worker` and Django's `fanfold_worker` command share."""
 
 import argparse
+import json
 import logging
 import math
 import os
@@ -99,7 +100,7 @@ def run_worker(options: argparse.Namespace, load: Callable[[], Work]) -> int:
     if descriptors is None:
         _log_unless_configured()
         return Supervisor(options.processes, options.max_isolated, options.grace, options.freeze_timeout).run()
-    process = WorkerProcess(options, *map(int, descriptors.split()))
+    process = WorkerProcess(options, **json.loads(descriptors))
     work = load()
     _log_unless_configured()
     return process.run(work)

@@ -2,7 +2,6 @@
 
 The sender gives one end of a socket to the parent, which starts a process with it. The sender keeps extending the
 lease until that process is ready, and writes the job only then. If either side gives up, it closes the socket.
-The sender also extends the lease while the job runs, because a process whose job holds the GIL cannot.
 A task that forks keeps the sender's end open, so messages end with a newline, and the receiver has a deadline.
 """
 
@@ -32,14 +31,9 @@ async def _receive_byte(source: socket.socket, cancelled: Callable[[], bool]) ->
 
 
 async def send_job(
-    parent: socket.socket,
-    report: bytes,
-    topic: str,
-    lease: Lease,
-    cancelled: Callable[[], bool],
-    sent: Callable[[], None],
+    parent: socket.socket, report: bytes, topic: str, lease: Lease, cancelled: Callable[[], bool]
 ) -> Handover:
-    """Returns when the job no longer needs the sender. A descriptor can only travel with data, which is `report`."""
+    """A descriptor can only travel with data, which is `report`."""
     try:
         ours, theirs = socket.socketpair()
         with ours, theirs:
@@ -55,9 +49,6 @@ async def send_job(
                 return Handover.FAILED
             job = json.dumps([lease.taken, lease.result is not None]).encode() + b"\n"
             await asyncio.get_running_loop().sock_sendall(ours, job)
-            sent()
-            with suppress(OSError):
-                await _receive_byte(ours, cancelled)  # the other side only closes the socket
             return Handover.DONE
     except ConnectionResetError:  # the process has ended without reading the socket
         return Handover.FAILED

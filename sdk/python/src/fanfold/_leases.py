@@ -132,8 +132,8 @@ class Lease:
         self.batched = False  # its handler has other jobs too
         self.report: Report | None = None  # extensions repeat it until the broker has responded
         self.repeats_ack = False  # it only carries the receipt of an earlier success
-        self.handed_over = False  # another process runs the job and acknowledges it, so this one only extends it
-        self.adopted = False  # another process extends it too, so it outlasts a freeze of this one
+        self.is_guarded = False  # another process runs the job and acknowledges it, so this one only extends it
+        self.frozen_for = 0.0  # for this part of the time since `confirmed_at`, a guard may have extended it
         self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
         self.is_copy = False  # it was pickled, as for a process pool, so the worker does not see its changes
@@ -170,7 +170,7 @@ class Lease:
         if sure and not self._ended and not self.verdict:
             self._ended = reason
         if not self.stop_reason and not self.verdict:
-            if not self.handed_over:
+            if not self.is_guarded:
                 log.warning("job %s must stop: %s", self.name, reason)
             self.stop_reason = reason
             self.stopped_at = monotonic()
@@ -369,12 +369,17 @@ class Leases:
             doubt = ", but an earlier attempt may have counted" if repeated else ""
             log.warning("the outcome of job %s is refused%s: %s", lease.name, doubt, error)
 
+    def note_freeze(self, seconds: float) -> None:
+        """Keeps the time in which this process was frozen from putting its leases in doubt."""
+        for lease in self.held:
+            lease.frozen_for += seconds
+
     def extend_due(self) -> None:
         now = monotonic()
         due = [lease for lease in self.held if now >= lease.extend_at]
         for lease in due:
             # The extensions go on: if the lease has survived, the job must not start elsewhere while its handler runs.
-            if not lease.adopted and now - lease.confirmed_at >= max(lease.visibility, FAILOVER + lease.interval):
+            if now - lease.confirmed_at - lease.frozen_for >= max(lease.visibility, FAILOVER + lease.interval):
                 doubt = FanfoldError("lease_ended", "the lease was not extended in time, so the job may run again")
                 lease.stop(doubt, sure=False)
         # A partition without a leader must not hold up the extensions of the others.
@@ -427,6 +432,7 @@ class Leases:
             if not error:
                 lease.attempts = 0
                 lease.confirmed_at = max(lease.confirmed_at, sent_at)
+                lease.frozen_for = min(lease.frozen_for, monotonic() - lease.confirmed_at)
                 if lease.report == report:
                     lease.report = None
                 # The success of an earlier extension must not delay the repetition of a report.

@@ -5,7 +5,7 @@ import signal
 import threading
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
 from types import FrameType
 from typing import Any
 
@@ -14,6 +14,7 @@ from ._clock import monotonic
 ECHO = 1.0  # a signal to a process group comes twice if the parent also passes it on
 
 _workers: set[object] = set()
+_deferring: set[object] = set()  # those of them whose process exits by itself after the shutdown
 _former: dict[int, Any] = {}
 _received_at: float | None = None
 
@@ -46,7 +47,8 @@ def _receive(number: int, frame: FrameType | None) -> None:
         _received_at = monotonic()
     former = _former.get(number)
     if callable(former) and not (_workers and former is signal.default_int_handler):
-        former(number, frame)
+        with suppress(SystemExit) if first and _deferring else nullcontext():
+            former(number, frame)
     elif not first:
         signal.signal(number, signal.SIG_DFL)
         signal.raise_signal(number)
@@ -57,6 +59,7 @@ def _after_fork() -> None:
     global _received_at
     _received_at = None
     _workers.clear()
+    _deferring.clear()
     _restore()
 
 
@@ -65,14 +68,19 @@ if hasattr(os, "register_at_fork"):
 
 
 @contextmanager
-def on_signals(wanted: bool) -> Iterator[None]:
-    """Listens until the last worker has ended. Python lets only the main thread begin and end that."""
+def on_signals(wanted: bool, defers_exit: bool = False) -> Iterator[None]:
+    """Listens until the last worker has ended. Python lets only the main thread begin and end that.
+
+    With `defers_exit`, sys.exit() in the application's own signal handler does not cancel the running async jobs.
+    """
     if not wanted:
         yield
         return
     in_main = threading.current_thread() is threading.main_thread()
     worker = object()
     _workers.add(worker)
+    if defers_exit:
+        _deferring.add(worker)
     if in_main and not _former:
         for number in (signal.SIGINT, signal.SIGTERM):
             _former[number] = signal.signal(number, _receive)
@@ -80,5 +88,6 @@ def on_signals(wanted: bool) -> Iterator[None]:
         yield
     finally:
         _workers.discard(worker)
+        _deferring.discard(worker)
         if in_main and not _workers:
             _restore()

@@ -4,9 +4,14 @@ Each child is a new interpreter that runs the parent's command line again, so ch
 A child reports its state over a socket several times a second, and the parent sends orders of one byte.
 Each child leads a session, so that the subprocesses of its tasks can be killed with it. A mere process group would
 be stopped when it reads from the terminal, as a debugger does.
+
+A call that holds the GIL also stops the thread that extends the leases. The parent then starts a guard: a child that
+takes no jobs, and extends the leases in the frozen child's ledger. The parent cannot do that itself, because only
+the application knows the broker's address and credentials.
 """
 
 import fcntl
+import json
 import math
 import os
 import secrets
@@ -16,16 +21,17 @@ import struct
 import subprocess
 import sys
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from enum import IntEnum
 
 from ._clock import monotonic
+from ._ledger import Entry, Ledger, create_ledger
 from ._log import log
 from ._signals import ECHO
+from ._worker import FROZEN_AFTER, HANGS_AFTER
 
 PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptors
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
-REPORT = struct.Struct("IIf")  # a child's state, its running jobs, and their longest visibility timeout or 0
 SOLITUDE = struct.Struct("f")  # starts a suspect's socket: for how long it should run without other suspects
 NO_ROOM = b"-"  # the parent's response on that socket if it starts no process
 TICK = 0.1
@@ -68,21 +74,22 @@ def _kill_group_on_close(reader: int, group: int) -> None:
 
 
 class Child:
-    def __init__(self, worker_id: str, handover: list[int], solitude: float) -> None:
-        """`handover` has the socket on which the child receives its only job, or is empty."""
+    def __init__(self, worker_id: str, role: dict[str, int], solitude: float = 0) -> None:
+        """`role` has the descriptor for one of WorkerProcess's optional arguments, or is empty."""
         self.state = State.STARTING
-        self.is_isolated = bool(handover)
+        self.is_isolated = "handover" in role
         self.solitude = solitude
         # Times are counted in ticks, so that the time in which the parent is suspended is left out.
         self.age = 0.0
         self.silent_for = 0.0
         self.retiring_for = 0.0
-        self.jobs = 0
-        self.visibility = 0.0
         self.suspects: list[int] = []  # the sockets that it has sent for jobs that need a process of their own
         self.signals: list[int] = []  # to forward once it has started, because SIGUSR1 kills until it has a handler
         self._orders = {Order.UNCROWDED}
         self._killed = False
+        self._worker_id = worker_id
+        self._guard: Child | None = None
+        self._has_lost_a_lease = False  # it expired during the present freeze, before the guard was ready
         with ExitStack() as ours, ExitStack() as theirs:
             self._socket, peer = socket.socketpair()
             ours.enter_context(self._socket)
@@ -91,11 +98,14 @@ class Child:
             reader, writer = os.pipe()
             ours.callback(os.close, writer)
             theirs.callback(os.close, reader)
-            descriptors = " ".join(map(str, [peer.fileno(), *handover]))
+            self._ledger_file = create_ledger()
+            ours.callback(os.close, self._ledger_file)
+            self._ledger = ours.enter_context(closing(Ledger(self._ledger_file)))
+            descriptors = {"parent": peer.fileno(), "ledger": self._ledger_file, **role}
             self.process = subprocess.Popen(
                 [sys.executable, *sys.orig_argv[1:]],
-                env={**os.environ, "FANFOLD_WORKER_ID": worker_id, PARENT_SOCKET: descriptors},
-                pass_fds=[peer.fileno(), reader, *handover],
+                env={**os.environ, "FANFOLD_WORKER_ID": worker_id, PARENT_SOCKET: json.dumps(descriptors)},
+                pass_fds=[reader, *descriptors.values()],
                 start_new_session=True,
             )
             _kill_group_on_close(reader, self.process.pid)
@@ -109,9 +119,7 @@ class Child:
         self.retiring_for += TICK * (self.state is State.RETIRING)
         self._read_reports()
         if status is not None:
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(self.process.pid, signal.SIGKILL)
-            self._descriptors.close()
+            self._close()
         elif self.state >= State.FINISHED:
             if self.silent_for > EXIT_WITHIN:
                 self.kill("has finished, but a thread or a task keeps it from exiting")
@@ -120,24 +128,57 @@ class Child:
                 self.kill(f"is still importing the application after {self.age:.0f} seconds (--freeze-timeout)")
         elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
-        elif self.jobs > 1 and self.has_lost_its_jobs():
-            # If it recovered, its healthy jobs would run to their end beside their redeliveries.
+        elif self.silent_for > FROZEN_AFTER or self._guard:
+            self._handle_freeze(self._ledger.read())
+        return status
+
+    def _handle_freeze(self, leases: list[Entry]) -> None:
+        self._guard_while_behind(leases)
+        if self.silent_for <= UNRESPONSIVE_AFTER:
+            return
+        # If the child thawed after the loss of a lease, that job would run to its end beside its redelivery.
+        allowed = math.inf if self.is_isolated else max((lease.visibility for lease in leases), default=0)
+        if self.silent_for > allowed or self._has_lost_a_lease:
             self.kill("is frozen beyond its jobs' visibility timeout; raise that if a call holds the GIL for so long")
-        elif self.silent_for > UNRESPONSIVE_AFTER and self.state is State.WORKING:
+        elif any(monotonic() > lease.overruns_at + HANGS_AFTER for lease in leases):
+            self.kill("is frozen beyond the maximum running time of a job")
+        elif self.state is State.WORKING:
             log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
             self.state = State.RETIRING
             self.order(Order.RETIRE)
-        return status
 
-    def has_lost_its_jobs(self) -> bool:
-        return self.silent_for > max(self.visibility, UNRESPONSIVE_AFTER)
+    def _guard_while_behind(self, leases: list[Entry]) -> None:
+        """A healthy child extends each lease after a third of its time, so it is behind after half of that time."""
+        now = monotonic()
+        if not any(now > lease.expires_at - lease.visibility / 2 for lease in leases):
+            self._dismiss_guard()
+            self._has_lost_a_lease = False
+            return
+        with suppress(OSError):  # the next poll tries again
+            self._guard = self._guard or Child(self._worker_id, {"guarded": self._ledger_file})
+            self._guard._read_reports()
+        if not self._guard or self._guard.state is not State.RETIRING or self._guard.process.poll() is not None:
+            self._has_lost_a_lease |= any(now > lease.expires_at for lease in leases)
+
+    def _dismiss_guard(self) -> None:
+        if self._guard:
+            self._guard._close()
+            self._guard = None
+
+    def _close(self) -> None:
+        """Ends the child's subprocesses, and the child too if it is still running."""
+        self._dismiss_guard()
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+        self._descriptors.close()
 
     def _read_reports(self) -> None:
+        """Each report is one byte, the child's state."""
         with suppress(BlockingIOError, ConnectionResetError):
-            while (received := socket.recv_fds(self._socket, 512 * REPORT.size, 1))[0]:
+            while (received := socket.recv_fds(self._socket, 512, 1))[0]:
                 self.suspects += received[1]
-                for state, self.jobs, self.visibility in REPORT.iter_unpack(received[0]):
-                    self.state = State(max(self.state, state))
+                self.state = State(max(self.state, *received[0]))
                 self.silent_for = 0
 
     def order(self, order: Order) -> bool:
@@ -244,8 +285,8 @@ class Supervisor:
         missing = self._processes - len(pool) + len(retiring)
         room = self._processes + self._spare - len(pool)
         for _ in range(min(missing, room) if monotonic() > self._start_at else 0):
-            self._start([])
-        if missing > room and not self._kill_frozen(retiring) and all(c.state is State.RETIRING for c in retiring):
+            self._start({})
+        if missing > room and all(child.state is State.RETIRING for child in retiring):
             newest, *_, oldest = sorted(retiring, key=lambda child: child.retiring_for)
             may_exit = newest.retiring_for < EXIT_WITHIN  # it may have no job left to wait for
             if not may_exit and oldest.retiring_for > self._freeze_timeout and oldest.order(Order.INTERRUPT):
@@ -258,8 +299,8 @@ class Supervisor:
             is_full = len(pool) >= self._max_isolated
             has_turn = self._survives_suspects or all(child.age >= max(child.solitude, solitude) for child in pool)
             if has_turn and not is_full and monotonic() > self._start_at:
-                self._start([suspect], solitude)
-            elif (is_full and self._kill_frozen(pool)) or monotonic() < since + SUSPECT_WAITS:
+                self._start({"handover": suspect}, solitude)
+            elif monotonic() < since + SUSPECT_WAITS:
                 continue
             else:
                 with suppress(OSError):  # the sender has given up
@@ -267,19 +308,9 @@ class Supervisor:
             del self._suspects[suspect]
             os.close(suspect)
 
-    def _kill_frozen(self, pool: list[Child]) -> bool:
-        """Makes room at the cost of a child whose leases have all expired, and returns whether there is one.
-
-        It spares those that froze first, because their jobs may still succeed and be acknowledged late.
-        """
-        frozen = [child for child in pool if child.has_lost_its_jobs()]
-        if frozen:
-            min(frozen, key=lambda child: child.silent_for).kill("is frozen, and another process needs its place")
-        return bool(frozen)
-
-    def _start(self, handover: list[int], solitude: float = 0) -> None:
+    def _start(self, role: dict[str, int], solitude: float = 0) -> None:
         try:
-            self._children.append(Child(self._worker_id, handover, solitude))
+            self._children.append(Child(self._worker_id, role, solitude))
         except OSError as error:
             if not self._children:
                 raise

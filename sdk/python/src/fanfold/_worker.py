@@ -16,6 +16,7 @@ from ._handlers import Call, Handlers
 from ._isolation import CONFIRM_WITHIN, Turn, is_isolating, participants
 from ._job import verdict_after_stop, verdict_of
 from ._leases import FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases, Success
+from ._ledger import Entry
 from ._log import log
 from ._middleware import is_async
 from ._options import Decode, Flag, Middleware
@@ -30,6 +31,7 @@ START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start
 STOP_WITHIN = 1.0  # how long a shutdown, or a job that runs alone, waits for handlers that were told to stop
 SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
 STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time after they were told to stop
+FROZEN_AFTER = 1.0  # a worker process counts as frozen if its library thread has not run for this long
 HANGS_AFTER = 5.0  # a worker process is replaced if one handler continues for this time after it was told to stop
 
 current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", default=None)  # is set in handlers
@@ -50,8 +52,8 @@ class Observer(Protocol):
     def attach(self, worker: "Worker") -> None:
         """Is called on the program's loop, before the worker starts."""
 
-    def before_call(self, call: Call) -> None:
-        """Is called in the library's thread, before the handler can freeze the process."""
+    def note_leases(self, topic: str, leases: list[Lease]) -> None:
+        """Is called in the library's thread, before their handler can freeze the process, and after it has ended."""
 
     def after_call(self) -> None:
         """Is called in the library's thread, before the worker takes another job."""
@@ -186,6 +188,9 @@ class Worker:
     def calls(self) -> set[Call]:
         return self._running
 
+    def extended_leases(self) -> list[Lease]:
+        return [lease for lease in self._leases.held if lease.extend_at < math.inf]
+
     def has_unconfirmed_results(self) -> bool:
         return any(lease.verdict for lease in self._leases.held)
 
@@ -265,6 +270,7 @@ class Worker:
     async def _tick_until(self, condition: Callable[[], bool], within: float) -> None:
         deadline = monotonic() + within
         while not condition() and monotonic() < deadline:
+            ticked_at = monotonic()
             for call in self._running:
                 call.cancel_if_stopped()
                 if monotonic() - call.since > START_WITHIN and call.claim():
@@ -278,6 +284,8 @@ class Worker:
             self._leases.flush()
             self._leases.extend_due()
             await sleep(TICK)
+            if self._observer and (pause := monotonic() - ticked_at) > FROZEN_AFTER:
+                self._leases.note_freeze(pause)
 
     async def _take_until_stopped(self) -> None:
         idle = False
@@ -473,8 +481,19 @@ class Worker:
     async def adopt(self, taken: Json, keep_results: bool) -> None:
         """Runs a marked job that another process has taken."""
         lease = self._leases.add(taken, monotonic(), True, keep_results)
-        lease.adopted = True
         await self._run_marked(lease, Turn(math.inf))
+
+    async def guard(self, entry: Entry) -> None:
+        """Extends the lease of a frozen process.
+
+        It stops before the maximum running time. A later extension would count as an attempt of that job, whereas
+        silence counts as a crash, and the broker then finds the job that is at fault by isolation.
+        """
+        taken = {"receipt": entry.receipt, "partition": entry.partition, "visibility_ms": entry.visibility * 1000}
+        lease = self._leases.add(taken, entry.expires_at - entry.visibility, True)
+        lease.is_guarded = True
+        await sleep(entry.overruns_at - FROZEN_AFTER - monotonic())
+        self._leases.held.discard(lease)
 
     async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:
@@ -528,13 +547,13 @@ class Worker:
             log.warning("the pause for job %s %s; it continues beside other jobs", lease.name, why)
 
     def _launch(self, call: Call) -> None:
-        if self._observer:
-            self._observer.before_call(call)
         self._running.add(call)
         for lease in call.leases:
             lease.begin()
             lease.batched = len(call.leases) > 1
             self._runs.setdefault(lease.name, []).append(lease)
+        if self._observer:
+            self._observer.note_leases(self.topic, call.leases)
         try:
             self._handlers.start(call, len(self._running))
         except RuntimeError as error:  # there is no thread for it, or the program's loop is closed
@@ -567,6 +586,7 @@ class Worker:
                 self._leases.answer(lease, verdict)
         self._running.discard(call)
         if self._observer and call.jobs:
+            self._observer.note_leases(self.topic, [lease for lease in call.leases if lease.extend_at < math.inf])
             self._observer.after_call()
         self._freed.set()
         if self._takes.polling:

@@ -52,6 +52,15 @@ func (r *request) store(batch []queueapi.Message) ([]queueapi.Published, error) 
 	if r.wrong != nil {
 		return nil, r.wrong
 	}
+	if text := r.http.Header.Get("Fanfold-Retry-Token"); text != "" {
+		token, err := queueapi.ParseRetryToken(text)
+		if err != nil {
+			return nil, err
+		}
+		published, err := r.queues.PublishWithToken(ctx, r.caller, topic, batch, token, age != nil)
+		r.unsent = err != nil
+		return published, err
+	}
 	if age != nil {
 		if err := r.queues.CheckRepeat(ctx, r.caller, topic, batch, *age); err != nil {
 			return nil, err
@@ -69,7 +78,9 @@ func (r *request) publishedOf(p *queueapi.Published) result {
 	one := resultOf(p.Err)
 	if one.OK {
 		one.Partition, one.Offset, one.Warning, one.Duplicate = &p.Partition, &p.Offset, r.rewordWarning(p.Warning), p.Duplicate
-		one.Identity = p.Identity.Token(p.Duplicate)
+		if p.Duplicate || p.Identity.PublishedMillis != 0 {
+			one.Identity = p.Identity.Token(p.Duplicate)
+		}
 		one.Job = queuewire.JobName{Topic: r.http.PathValue("name"), Partition: p.Partition, Offset: p.Offset}.String()
 	} else {
 		one.Error.Detail = r.reword(one.Error.Detail)

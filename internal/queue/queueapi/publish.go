@@ -16,6 +16,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol"
@@ -128,17 +129,23 @@ func (pass Pass) ForwardTo(ctx context.Context, e Entry, messages []Message) ([]
 
 // Append is like Forward, but never writes to a newer topic with the same name as t.
 func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Message) ([]Published, error) {
-	s, topic := pass.s, t.Name
-	if err := checkTopicName(topic); err != nil {
+	if err := checkTopicName(t.Name); err != nil {
 		return nil, err
 	}
+	return pass.s.publishAll(ctx, &publishing{topic: t, messages: messages}, pass.s.anyPartition(t))
+}
+
+// publishAll completes p, and sends its messages. withoutKey is the partition for those that have no key.
+func (s *Service) publishAll(ctx context.Context, p *publishing, withoutKey int32) ([]Published, error) {
 	if err := s.begin(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Done()
-	p := publishing{queues: s.queues, copies: s.Memory.copies, topic: t, messages: messages, results: make([]Published, len(messages))}
-	p.dedupGroup = s.dedupGroup(topic, messages)
-	byPartition := p.assignPartitions(s.anyPartition(t))
+	p.queues = s.queues
+	p.copies = s.Memory.copies
+	p.results = make([]Published, len(p.messages))
+	p.dedupGroup = s.dedupGroup(p.topic.Name, p.messages)
+	byPartition := p.assignPartitions(withoutKey)
 	var wg sync.WaitGroup
 	for number, indexes := range byPartition {
 		if len(byPartition) == 1 {
@@ -191,6 +198,9 @@ type publishing struct {
 	// redriven is the timestamp of the copies that a redrive publishes, or 0. Large copies are compressed, because
 	// their originals may have fitted the topic's size limit only when compressed.
 	redriven int64
+
+	producer         *producer // of a RetryToken, or nil
+	refuseWithoutKey error     // the result of messages that have neither a key nor a partition, or nil
 }
 
 // assignPartitions returns the indexes of the valid messages by partition, and sets an error in the results of the others.
@@ -211,6 +221,8 @@ func (p *publishing) assignPartitions(withoutKey int32) map[int32][]int {
 			p.results[i].Err = errorf(NotFound, "topic %q has the partitions 0 to %d, and no partition %d", p.topic.Name, partitions-1, number)
 		case m.Delay < 0 || m.Delay > MaxDelay:
 			p.results[i].Err = errDelay
+		case p.refuseWithoutKey != nil && m.Key == nil && m.Partition == nil:
+			p.results[i].Err = p.refuseWithoutKey
 		default:
 			p.results[i].Err = p.checkRetention(m)
 			if p.results[i].Err == nil {
@@ -266,19 +278,19 @@ func (m *Message) checkTTL() error {
 const batchBytes = 512 << 10
 
 // sendAll sends the messages of one partition, one batch at a time. If the partition fails, the remaining messages
-// are not sent, so that they cannot overtake a message that the client retries.
+// are not sent, so that they cannot overtake a message that the client retries. With a producer there is only one batch.
 func (p *publishing) sendAll(ctx context.Context, number int32, indexes []int) {
 	for alone := 0; len(indexes) > 0; alone-- {
 		n := 1
 		for bytes := p.size(indexes[0]); alone <= 0 && n < len(indexes); n++ {
-			if bytes += p.size(indexes[n]); bytes > batchBytes {
+			if bytes += p.size(indexes[n]); bytes > batchBytes && p.producer == nil {
 				break
 			}
 		}
 		stored, err := p.send(ctx, number, indexes[:n])
 		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
 		full := errors.Is(err, kerr.PolicyViolation)
-		if (ofMessage || full) && n > 1 {
+		if (ofMessage || full) && n > 1 && p.producer == nil {
 			alone = n + 1 // send them one by one, to find out which of them the topic refuses
 			continue
 		}
@@ -316,7 +328,8 @@ var warnings = []struct {
 	{queue.DelayHeader, "a queue on this topic ignores the delay, and delivers the message immediately; set its config fanfold.delivery.delays to true"},
 	{queue.TTLHeader, "a queue on this topic ignores the time to live; set its config fanfold.expiry.headers to true"},
 	{queue.PriorityHeader, "a queue on this topic ignores the priority; set its config fanfold.delivery.priorities to true"},
-	{queue.IDHeader, "a queue on this topic ignores the id, and delivers duplicates; set its config fanfold.dedup.window.ms"},
+	{queue.IDHeader, "a queue on this topic ignores the id, and delivers duplicates; set its config fanfold.dedup.window.ms to drop the later job, " +
+		"or use a key and set its config " + setting.ReplaceWaiting + " to run the latest one"},
 }
 
 // warningOf joins the warnings for all ignored headers.
@@ -382,6 +395,9 @@ func (p *publishing) send(ctx context.Context, number int32, indexes []int) (non
 		pooled = false
 	}
 	b.Reset()
+	if p.producer != nil {
+		b.SetProducer(p.producer.id, p.producer.epoch, 0)
+	}
 	now, asked := timestamp.UnixMilli(), queue.Headers(0)
 	if p.redriven != 0 {
 		now, asked = p.redriven, queue.OriginHeader

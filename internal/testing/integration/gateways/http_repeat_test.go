@@ -37,6 +37,42 @@ func TestRepeatNeedsEveryQueueToDeduplicate(t *testing.T) {
 	})
 }
 
+// publishWithToken publishes a batch, and returns its results.
+func (s *apiRig) publishWithToken(node int32, query string, number int, messages string, status int) []answer {
+	s.T.Helper()
+	var a answer
+	got, err := s.client.Call(s.T.Context(), node, http.MethodPost, "/v1/topics/q/batch"+query, []byte(`{"messages":[`+messages+`]}`), &a,
+		"Fanfold-Retry-Token", fmt.Sprint("0123456789abcdef.", number))
+	if err != nil || got != status {
+		s.T.Fatalf("token %d: status %d, %v, %+v; want %d", number, got, err, a, status)
+	}
+	return a.Results
+}
+
+func TestRepeatWithATokenStoresNothingTwice(t *testing.T) {
+	withAPI(t, 3, `{"partitions":4}`, func(s *apiRig) {
+		const messages = `{"value":"a"},{"value":"b","key":"1"},{"value":"c","key":"2"},{"value":"d","key":"3"},{"value":"e"}`
+		first := s.publishWithToken(1, "", 0, messages, http.StatusOK)
+		s.losePower()
+		for node := range s.Nodes {
+			for i, again := range s.publishWithToken(node+1, "?repeat=9s", 0, messages, http.StatusOK) {
+				if again.Job != first[i].Job || again.Duplicate {
+					t.Errorf("message %d is job %s, and its repeat is %+v", i, first[i].Job, again)
+				}
+			}
+		}
+		// Another batch must not pass for the repeat, and the next number ends the earlier ones.
+		s.publishWithToken(1, "", 1, `{"value":"f","key":"1"},{"value":"g","key":"1"}`, http.StatusOK)
+		s.publishWithToken(2, "?repeat=1s", 1, `{"value":"g","key":"1"}`, http.StatusServiceUnavailable)
+		s.publishWithToken(2, "?repeat=1s", 0, `{"value":"b","key":"1"}`, http.StatusServiceUnavailable)
+		s.publishWithToken(3, "?repeat=1s", 2, `{"value":"h"}`, http.StatusOK) // its first request never arrived
+		s.publishWithToken(1, "", 32768, `{"value":"i"}`, http.StatusBadRequest)
+		if ready := s.want(1, "GET /v1/queues/q", "", http.StatusOK).Ready; ready != 8 {
+			t.Errorf("%d jobs are ready, want 8", ready)
+		}
+	})
+}
+
 // No queue has the topic's name, and the caller still needs the name of the job that will run.
 func TestRepeatNamesTheFirstJobWithFanOut(t *testing.T) {
 	withAPI(t, 1, `{}`, func(s *apiRig) {

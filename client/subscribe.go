@@ -292,17 +292,16 @@ func (c *Client) conclude(ctx context.Context, m *Message, err error, o *Options
 	switch {
 	case v.kind == reject:
 	case stopped != nil: // the broker decides, and only waits for an acknowledgement
-		v = verdict{kind: release, delay: o.Backoff(m.Attempt()), failure: v.failure}
+		v = verdict{kind: release, delay: m.backoff(o), failure: v.failure}
 	case v.kind == snooze:
 	case errors.Is(context.Cause(ctx), ErrShutdown):
 		v = v.asInterruption()
-	case v.delay > 0: // RetryAfter
-	case errors.Is(ctx.Err(), context.DeadlineExceeded): // the cause is known to be Options.Timeout
-		v.delay = o.Backoff(m.Attempt())
+	case v.delay > 0, errors.Is(ctx.Err(), context.DeadlineExceeded): // RetryAfter, or Options.Timeout
+		v = m.retried(v, o)
 	default:
 		shutdown := ShuttingDown(ctx)
 		if !isClosed(shutdown) { // the usual backoff may ask a broker
-			v.delay = o.Backoff(m.Attempt())
+			v = m.retried(v, o)
 		}
 		m.in.failUnlessShutdown(v, shutdown, func(v verdict, applies bool) {
 			if applies {
@@ -316,10 +315,32 @@ func (c *Client) conclude(ctx context.Context, m *Message, err error, o *Options
 	}
 }
 
-// logFailure reports the verdict that a handler's error has led to, unless it is a retry that the handler has asked for.
+// retried returns the verdict for a failure that counts as an attempt.
+func (m *Message) retried(failure verdict, o *Options) verdict {
+	switch {
+	case m.in.retries.isLast(m.Attempt()):
+		failure.kind = reject
+		failure.delay = 0
+	case failure.delay <= 0:
+		failure.delay = m.backoff(o)
+	}
+	return failure
+}
+
+func (m *Message) backoff(o *Options) time.Duration {
+	if r := m.in.retries; r != nil && r.backoff != nil {
+		return r.backoff(m.Attempt())
+	}
+	return o.Backoff(m.Attempt())
+}
+
+// logFailure reports the verdict that a handler's error has led to. Each counted failure of a task is an error. For other
+// messages, a retry that the handler has asked for is not logged.
 func (c *Client) logFailure(m *Message, v verdict, err error) {
 	_, logged := err.(*panicked)
-	switch {
+	switch task := taskOf(m); {
+	case task != "" && v.delay != interrupted && v.kind != snooze && m.in.stopped() == nil:
+		c.log.Error("a task has failed", "task", task, "cause", err, "rejected", v.kind == reject, "message", m)
 	case v.kind == reject:
 		c.log.Error("a message was rejected", "cause", err, "message", m)
 	case v.delay == interrupted:

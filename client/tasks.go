@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"regexp"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
@@ -26,6 +29,11 @@ type Task[Args any] struct {
 	Name string
 	// Queue is where the task's jobs wait. Any number of tasks can share a queue.
 	Queue string
+	// MaxAttempts makes a dead letter of a job that has failed so many times. With 1 it is not retried. The queue's
+	// limit applies too, and with 0 it applies alone.
+	MaxAttempts int
+	// Backoff returns the wait after a failed attempt, which counts from 1. It replaces [Options.Backoff] for this task.
+	Backoff func(attempt int) time.Duration
 
 	options TaskOptions
 }
@@ -36,18 +44,23 @@ type TaskOptions struct {
 	Delay, TTL time.Duration
 	Priority   uint8
 	Headers    []Header
+	// Queue replaces [Task.Queue]. It must be one of [TasksConfig.ExtraQueues], or a queue on which these Tasks work.
+	Queue string
 }
 
 // TaskCall is a task with encoded arguments, as [Task.Prepare] returns it.
 type TaskCall struct {
-	message Message
-	err     error
+	message  Message
+	rerouted bool // TaskOptions.Queue has chosen another queue
+	err      error
 }
 
 // TasksConfig configures [NewTasks]. The zero value is ready to use.
 type TasksConfig struct {
 	// Queues holds settings by queue name. They are used only if the queue has to be created.
 	Queues map[string]QueueOptions
+	// ExtraQueues are for [TaskOptions.Queue]. By default, [Tasks.Work] takes their jobs too.
+	ExtraQueues []string
 	// Outbox is where [Task.EnqueueTx] writes.
 	Outbox Outbox
 }
@@ -63,9 +76,10 @@ type Tasks struct {
 	queues     sync.Map // from a name to its *taskQueue
 	mu         struct {
 		sync.Mutex
-		handlers map[string]Handler // by task name
-		handled  []string           // the queues of those tasks
+		handlers map[string]handledTask // by task name
+		handled  []string               // the queues of those tasks
 		recorded []Message
+		ran      int // how many of the recorded jobs RunRecorded has run
 	}
 }
 
@@ -94,12 +108,16 @@ func (t Task[Args]) check() error {
 	if t.Queue == "" {
 		return fmt.Errorf("task %q has no queue; set Task.Queue", t.Name)
 	}
+	if t.MaxAttempts < 0 {
+		return fmt.Errorf("task %q has a negative MaxAttempts; use 0 for the queue's limit", t.Name)
+	}
 	return nil
 }
 
 // Using returns a copy of the task whose jobs also get these options. A zero field keeps its earlier value.
 func (t Task[Args]) Using(options TaskOptions) Task[Args] {
 	o := &t.options
+	o.Queue = cmp.Or(options.Queue, o.Queue)
 	o.Key = cmp.Or(options.Key, o.Key)
 	o.ID = cmp.Or(options.ID, o.ID)
 	o.Delay = cmp.Or(options.Delay, o.Delay)
@@ -121,14 +139,28 @@ func (t Task[Args]) Prepare(args Args) TaskCall {
 		return TaskCall{err: invalidArguments(t.Name, err)}
 	}
 	o := &t.options
-	m := Message{Topic: t.Queue, Value: value, ID: o.ID, Delay: o.Delay, TTL: o.TTL, Priority: o.Priority}
+	m := Message{Topic: cmp.Or(o.Queue, t.Queue), Value: value, ID: o.ID, Delay: o.Delay, TTL: o.TTL, Priority: o.Priority}
 	if o.Key != "" {
 		m.Key = []byte(o.Key)
 	}
 	// Publishing keeps only the first content type.
 	m.Headers = append([]Header{{Key: headerContent, Value: []byte("application/json")}}, o.Headers...)
 	m.SetHeader(queuewire.HeaderTask, t.Name)
-	return TaskCall{message: m, err: m.check()}
+	return TaskCall{message: m, rerouted: m.Topic != t.Queue, err: m.check()}
+}
+
+// check refuses a call that is invalid, or that goes to a queue which no worker may know. A recorder has no such list.
+func (ts *Tasks) check(call *TaskCall) error {
+	queue := call.message.Topic
+	if call.err != nil || !call.rerouted || ts.isRecorder || slices.Contains(ts.config.ExtraQueues, queue) {
+		return call.err
+	}
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if !slices.Contains(ts.mu.handled, queue) {
+		return fmt.Errorf("no task uses queue %q; to send jobs there, add it to TasksConfig.ExtraQueues", queue)
+	}
+	return nil
 }
 
 // Enqueue stores a job for the task. Like [Client.Publish], it retries until ctx ends. It returns
@@ -141,8 +173,8 @@ func (t Task[Args]) Enqueue(ctx context.Context, tasks *Tasks, args Args) (Publi
 // EnqueueTx writes a job into the outbox, as [PublishTx] does. It contacts no broker, so it does not create the queue.
 func (t Task[Args]) EnqueueTx(ctx context.Context, tasks *Tasks, tx Execer, args Args) error {
 	call := t.Prepare(args)
-	if call.err != nil {
-		return call.err
+	if err := tasks.check(&call); err != nil {
+		return err
 	}
 	if tasks.isRecorder {
 		tasks.record(call.message)
@@ -159,9 +191,9 @@ func (ts *Tasks) EnqueueBatch(ctx context.Context, calls ...TaskCall) []Publishe
 	failedQueues := map[string]error{}
 	for i, call := range calls {
 		queue := call.message.Topic
-		switch {
-		case call.err != nil:
-			results[i].Err = call.err
+		switch err := ts.check(&call); {
+		case err != nil:
+			results[i].Err = err
 		case ts.isRecorder:
 			results[i] = ts.record(call.message)
 		case ts.client == nil:
@@ -193,7 +225,7 @@ func (ts *Tasks) EnqueueBatch(ctx context.Context, calls ...TaskCall) []Publishe
 // The call supplies the schedule's Topic, Key, Value and Headers.
 func (ts *Tasks) Schedule(ctx context.Context, spec Schedule, call TaskCall) (*ScheduleInfo, error) {
 	m := call.message
-	err := call.err
+	err := ts.check(&call)
 	switch {
 	case err != nil:
 	case spec.Topic != "" || spec.Key != nil || spec.Value != nil || spec.Headers != nil:
@@ -218,7 +250,7 @@ func (ts *Tasks) Schedule(ctx context.Context, spec Schedule, call TaskCall) (*S
 var errRecorder = errors.New("this Tasks has no broker; create it with NewTasks, in a test with the client of package fanfoldtest")
 
 // NewTaskRecorder returns a Tasks for tests, which needs no broker or database. It validates and records what is
-// enqueued, and runs nothing. Read the jobs with [Task.Recorded] or [Tasks.Recorded].
+// enqueued, and runs nothing. Read the jobs with [Task.Recorded] or [Tasks.Recorded], or run them with [Tasks.RunRecorded].
 func NewTaskRecorder() *Tasks { return &Tasks{isRecorder: true} }
 
 func (ts *Tasks) record(m Message) Published {
@@ -254,4 +286,47 @@ func (t Task[Args]) Recorded(recorder *Tasks) (all []Args) {
 		all = append(all, args)
 	}
 	return all
+}
+
+// maxRecordedRuns ends a test whose tasks enqueue each other forever.
+const maxRecordedRuns = 10_000
+
+// RunRecorded runs the jobs that a [NewTaskRecorder] has recorded since the last call, and those that they enqueue. They
+// pass through the same encoding and middleware as in a worker, in the order of their enqueues. Delays are ignored,
+// and the first error is returned instead of retried.
+func (ts *Tasks) RunRecorded(ctx context.Context, middleware ...Middleware) error {
+	if !ts.isRecorder {
+		return errors.New("run recorded tasks: use NewTaskRecorder to record tasks")
+	}
+	dispatch, _ := ts.dispatcher()
+	run := (&Options{Middleware: middleware}).wrap(dispatch)
+	for range maxRecordedRuns {
+		m := ts.nextRecorded()
+		if m == nil {
+			return nil
+		}
+		err := run(ctx, m)
+		if v := m.in.verdict(); err == nil && v.kind != accept {
+			err = fmt.Errorf("the handler has released or rejected the job: %s", v.reason)
+		}
+		if err != nil {
+			return fmt.Errorf("run task %s: %w", taskOf(m), err)
+		}
+	}
+	return fmt.Errorf("%d jobs have run, and there may be more; does a task always enqueue itself?", maxRecordedRuns)
+}
+
+// nextRecorded returns the oldest job that has not run, or nil.
+func (ts *Tasks) nextRecorded() *Message {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if ts.mu.ran == len(ts.mu.recorded) {
+		return nil
+	}
+	sent := &ts.mu.recorded[ts.mu.ran]
+	record := kgo.Record{Topic: sent.Topic, Key: sent.Key, Value: sent.Value, Headers: slices.Clone(sent.outgoingHeaders()), Offset: int64(ts.mu.ran)}
+	ts.mu.ran++
+	// This lane never runs. It gives the message a source that ignores acknowledgements.
+	source := &lane{reader: &reader{client: &Client{log: slog.Default()}, o: &Options{}}}
+	return new(delivered(&record, &incoming{source: source, tries: 1, result: &pendingResult{}}))
 }

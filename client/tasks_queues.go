@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/formats/setting"
+	"github.com/fanfold/fanfold/internal/text/spelling"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -42,6 +45,7 @@ func (ts *Tasks) ensureQueue(ctx context.Context, queue string) error {
 	select {
 	case q.turn <- struct{}{}:
 		if !q.ensured.Load() {
+			ts.warnOfTypingErrors(queue)
 			err = ts.client.createTaskQueue(ctx, queue, ts.config.Queues[queue])
 			q.ensured.Store(err == nil)
 		}
@@ -53,6 +57,24 @@ func (ts *Tasks) ensureQueue(ctx context.Context, queue string) error {
 		return fmt.Errorf("prepare queue %s: %w", queue, ts.client.dials.explain(err))
 	}
 	return nil
+}
+
+// warnOfTypingErrors logs settings that seem to be meant for a queue that has none. It cannot refuse them, because a
+// program does not register the tasks that it only enqueues.
+func (ts *Tasks) warnOfTypingErrors(queue string) {
+	if _, configured := ts.config.Queues[queue]; configured {
+		return
+	}
+	ts.mu.Lock()
+	handled := ts.mu.handled
+	ts.mu.Unlock()
+	for name := range ts.config.Queues {
+		_, used := ts.queues.Load(name)
+		used = used || slices.Contains(handled, name) || slices.Contains(ts.config.ExtraQueues, name)
+		if !used && spelling.Distance(strings.ToLower(name), strings.ToLower(queue)) <= max(2, len(queue)/3) {
+			ts.client.log.Warn("TasksConfig.Queues has no settings for a task's queue, but has some for a similar name that no task has used", "queue", queue, "name", name)
+		}
+	}
 }
 
 func taskQueueSpec(queue string, options QueueOptions) (queuewire.Spec, []typedField, error) {
@@ -111,11 +133,17 @@ func (c *Client) createTaskQueue(ctx context.Context, queue string, options Queu
 }
 
 // warnOfShortRetries logs if a queue's retries would not outlast a deploy. backoff is the worker's own, or nil.
-func (c *Client) warnOfShortRetries(ctx context.Context, queue string, backoff func(int) time.Duration) {
+// attempts has the limits of the queue's tasks.
+func (c *Client) warnOfShortRetries(ctx context.Context, queue string, backoff func(int) time.Duration, attempts map[string]int) {
 	spec := queuewire.Spec{Queue: queuewire.Queue{Topic: queue, Group: queue}, Mode: queuewire.OnlyCreate, DryRun: true}
 	a, err := c.call(ctx, queuewire.Call{Create: &spec}, "a Fanfold broker is required")
 	if err != nil || a.Made.Retries == nil || a.Made.Retries.MaxDeliveries < 0 {
 		return // the subscription reports outages and refusals
+	}
+	for task, most := range attempts {
+		if limit := a.Made.Retries.MaxDeliveries; most > limit {
+			c.log.Warn("a task allows more attempts than its queue", "task", task, "attempts", most, "queue", queue, "limit", limit)
+		}
 	}
 	if period := retryPeriod(a.Made.Retries, backoff); period < shortRetries {
 		text := fmt.Sprintf("the queue retries a failed job for only %d seconds, so a deploy or a short outage can turn jobs into dead letters", period/time.Second)

@@ -184,3 +184,80 @@ func BenchmarkTaskWorker(b *testing.B) {
 		})
 	}
 }
+
+func TestTasksHaveTheirOwnRetriesAndQueues(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	tasks := client.NewTasks(c, client.TasksConfig{ExtraQueues: []string{"bulk"}})
+	once := client.Task[Email]{Name: "once", Queue: "q", MaxAttempts: 1}
+	thrice := client.Task[Email]{Name: "thrice", Queue: "q", MaxAttempts: 3, Backoff: func(int) time.Duration { return time.Millisecond }}
+	fail := func(context.Context, Email, *client.Message) error { return errors.New("out of paper") }
+	once.Handle(tasks, fail)
+	thrice.Handle(tasks, fail)
+	if _, err := once.Using(client.TaskOptions{Queue: "blk"}).Enqueue(t.Context(), tasks, Email{}); err == nil {
+		t.Error("a job was sent to a queue that no worker knows")
+	}
+	for _, result := range tasks.EnqueueBatch(t.Context(), once.Prepare(Email{}), thrice.Using(client.TaskOptions{Queue: "bulk"}).Prepare(Email{})) {
+		must(t, result.Err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	var working sync.WaitGroup
+	defer working.Wait()
+	defer stop()
+	working.Go(func() {
+		if err := tasks.Work(ctx, client.Options{}); err != nil {
+			t.Error(err)
+		}
+	})
+	for name, attempts := range map[string]int{"q:0:0": 1, "bulk:0:0": 3} {
+		if _, err := c.Jobs("").Wait(t.Context(), name); !errors.Is(err, client.ErrJobDead) {
+			t.Fatalf("the wait for job %s has returned %v", name, err)
+		}
+		job, err := c.Jobs("").Get(t.Context(), name)
+		must(t, err)
+		if len(job.History.Attempts) != attempts {
+			t.Errorf("job %s has ended as %+v, want %d attempts", name, job, attempts)
+		}
+	}
+}
+
+func TestRecordedTasksRunThroughTheMiddleware(t *testing.T) {
+	t.Parallel()
+	tasks := client.NewTaskRecorder()
+	var seen []string
+	jam := errors.New("paper jam")
+	emailTask("outer").Handle(tasks, func(ctx context.Context, e Email, _ *client.Message) error {
+		_, err := emailTask("inner").Using(client.TaskOptions{Delay: time.Hour}).Enqueue(ctx, tasks, e)
+		return err
+	})
+	emailTask("inner").Handle(tasks, func(_ context.Context, e Email, m *client.Message) error {
+		seen = append(seen, fmt.Sprint(e.To, " ", m.Attempt()))
+		return jam
+	})
+	_, err := emailTask("outer").Enqueue(t.Context(), tasks, Email{To: "ada"})
+	must(t, err)
+	err = tasks.RunRecorded(t.Context(), func(next client.Handler) client.Handler {
+		return func(ctx context.Context, m *client.Message) error {
+			seen = append(seen, m.Topic)
+			return next(ctx, m)
+		}
+	})
+	if !errors.Is(err, jam) || fmt.Sprint(seen) != "[outer inner ada 1]" {
+		t.Errorf("the run has seen %v, and returned %v", seen, err)
+	}
+}
+
+func TestTasksWarnOfAMisspelledQueue(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	c, err := client.New(client.Config{Brokers: []string{fanfoldtest.Start(t).Addr()}, Logger: logger})
+	must(t, err)
+	tasks := client.NewTasks(c, client.TasksConfig{Queues: map[string]client.QueueOptions{"email": {}, "reports": {}}})
+	_, err = emailTask("emails").Enqueue(t.Context(), tasks, Email{})
+	c.Close()
+	must(t, err)
+	if !strings.Contains(log.String(), "queue=emails name=email") || strings.Contains(log.String(), "reports") {
+		t.Errorf("the log is %q", log.String())
+	}
+}

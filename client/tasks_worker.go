@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 )
 
 // These errors fail an attempt like any other, so the job is retried, and survives a rolling deploy.
@@ -31,7 +32,11 @@ func (t Task[Args]) Handle(tasks *Tasks, handler func(ctx context.Context, args 
 	if err := t.check(); err != nil {
 		panic(err)
 	}
-	tasks.register(t.Name, t.Queue, func(ctx context.Context, m *Message) error {
+	retries := &ownRetries{t.MaxAttempts, t.Backoff}
+	tasks.register(t.Name, t.Queue, retries, func(ctx context.Context, m *Message) error {
+		if retries.isLast(m.Attempt() - 1) { // the last attempt has crashed or hung, so no worker could reject the job
+			return Reject(fmt.Errorf("the task's MaxAttempts is %d, and the last attempt reported no result", t.MaxAttempts))
+		}
 		var args Args
 		if err := decodeArguments(m.Value, &args); err != nil {
 			return invalidArguments(t.Name, err)
@@ -40,16 +45,32 @@ func (t Task[Args]) Handle(tasks *Tasks, handler func(ctx context.Context, args 
 	})
 }
 
-func (ts *Tasks) register(name, queue string, handler Handler) {
+// ownRetries are the limit on attempts and the backoff of a task. Nil has neither.
+type ownRetries struct {
+	maxAttempts int
+	backoff     func(attempt int) time.Duration
+}
+
+func (r *ownRetries) isLast(attempt int) bool {
+	return r != nil && r.maxAttempts > 0 && attempt >= r.maxAttempts
+}
+
+type handledTask struct {
+	queue   string
+	retries *ownRetries
+	handler Handler
+}
+
+func (ts *Tasks) register(name, queue string, retries *ownRetries, handler Handler) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	if ts.mu.handlers[name] != nil {
+	if _, taken := ts.mu.handlers[name]; taken {
 		panic(fmt.Errorf("task %q already has a handler", name))
 	}
 	if ts.mu.handlers == nil {
-		ts.mu.handlers = map[string]Handler{}
+		ts.mu.handlers = map[string]handledTask{}
 	}
-	ts.mu.handlers[name] = handler
+	ts.mu.handlers[name] = handledTask{queue, retries, handler}
 	ts.mu.handled = append(ts.mu.handled, queue)
 }
 
@@ -60,8 +81,11 @@ func (ts *Tasks) dispatcher() (Handler, []string) {
 	handlers := maps.Clone(ts.mu.handlers) // so that jobs need no lock
 	return func(ctx context.Context, m *Message) error {
 		name := taskOf(m)
-		if handler := handlers[name]; handler != nil {
-			return handler(ctx, m)
+		if task, known := handlers[name]; known {
+			if m.in != nil { // middleware may have passed on a message of its own
+				m.in.retries = task.retries
+			}
+			return task.handler(ctx, m)
 		}
 		if name == "" {
 			return ErrNotATask
@@ -70,8 +94,21 @@ func (ts *Tasks) dispatcher() (Handler, []string) {
 	}, slices.Clone(ts.mu.handled)
 }
 
+// attemptLimits returns the MaxAttempts of the tasks whose jobs a queue is expected to have, by name.
+func (ts *Tasks) attemptLimits(queue string) map[string]int {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	limits := map[string]int{}
+	for name, task := range ts.mu.handlers {
+		if task.queue == queue || slices.Contains(ts.config.ExtraQueues, queue) {
+			limits[name] = task.retries.maxAttempts
+		}
+	}
+	return limits
+}
+
 // Work runs the registered tasks until ctx ends, with one [Client.Subscribe] for each queue. By default it works on
-// the queues of all registered tasks. The options apply to each queue separately, and with RequireQueue no queue is
+// the queues of all registered tasks, and on [TasksConfig.ExtraQueues]. The options apply to each queue separately, and with RequireQueue no queue is
 // created. If one subscription fails, the others shut down, and Work returns the error.
 func (ts *Tasks) Work(ctx context.Context, options Options, queues ...string) error {
 	dispatch, handled := ts.dispatcher()
@@ -82,7 +119,9 @@ func (ts *Tasks) Work(ctx context.Context, options Options, queues ...string) er
 		return errors.New("work on tasks: Options.Group is not supported, because a task's group has the name of its queue")
 	case len(handled) == 0:
 		return errors.New("work on tasks: no task has a handler; call Task.Handle first")
-	case len(queues) == 0:
+	}
+	handled = append(handled, ts.config.ExtraQueues...)
+	if len(queues) == 0 {
 		queues = handled
 	}
 	queues = slices.Compact(slices.Sorted(slices.Values(queues)))
@@ -113,6 +152,6 @@ func (ts *Tasks) workOn(ctx context.Context, queue string, dispatch Handler, opt
 		}
 	}
 	options.RequireQueue = true // Subscribe would create a queue with short retries
-	running.Go(func() { ts.client.warnOfShortRetries(ctx, queue, options.Backoff) })
+	running.Go(func() { ts.client.warnOfShortRetries(ctx, queue, options.Backoff, ts.attemptLimits(queue)) })
 	return ts.client.Subscribe(ctx, queue, dispatch, options)
 }

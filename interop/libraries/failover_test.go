@@ -77,7 +77,7 @@ func (s service) checkJobs() {
 			s.Errorf("%s: %s was confirmed, but has not run", s.library.name, words[0])
 		}
 	}
-	s.equal("uncertain publishes with an id", lines(s.publisher, "uncertain id-"), "[]")
+	s.equal("uncertain publishes", lines(s.publisher, "uncertain "), "[]")
 	s.equal("starts of long jobs", len(lines(s.worker, "start long")), "6")
 	s.equal("stopped jobs", lines(s.worker, "stopped"), "[]")
 }

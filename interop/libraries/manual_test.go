@@ -66,6 +66,21 @@ func TestManual(t *testing.T) {
 	}
 }
 
+// TestBullMQGuide runs the page's TypeScript program. Its Python programs are files, which pytasks runs.
+func TestBullMQGuide(t *testing.T) {
+	t.Parallel()
+	blocks := codeBlock.FindAllStringSubmatch(readSource(t, "docs/guides/celery-and-bullmq.md"), -1)
+	last := blocks[len(blocks)-1]
+	runBlock(t, last[1], last[2])
+}
+
+// TestTypeScriptTelemetry runs the tests in the telemetry folder.
+func TestTypeScriptTelemetry(t *testing.T) {
+	t.Parallel()
+	argv := []string{"node", "--test-reporter=spec", installed("js/telemetry/tasks.test.mjs")}
+	awaitExit(t, start(t, argv, "FANFOLD_BINARY="+fanfold), 0)
+}
+
 func runBlock(t *testing.T, language, text string) {
 	if !strings.Contains(text, "Fanfold(") { // it is a test, which starts its broker
 		awaitExit(t, startProgram(t, language, text), 0)

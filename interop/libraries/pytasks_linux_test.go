@@ -46,6 +46,16 @@ func TestPythonResults(t *testing.T) {
 	runPythonTests(t, python, "test_results", "DATABASE_URL="+pgtest.Start(t).URL("postgres"))
 }
 
+func TestPythonTelemetry(t *testing.T) {
+	t.Parallel()
+	runPythonTests(t, python, "test_telemetry", "DATABASE_URL="+pgtest.Start(t).URL("postgres"))
+}
+
+func TestDjango5Tasks(t *testing.T) {
+	t.Parallel()
+	runPythonTests(t, python, "test_django5", "DATABASE_URL="+pgtest.Start(t).URL("postgres"))
+}
+
 func TestWorkerProcesses(t *testing.T) {
 	t.Parallel()
 	runPythonTests(t, python, "test_processes")

@@ -20,6 +20,14 @@ cp interop/libraries/orms/*.{mts,prisma} "$work/js/orms/"
   ../library/node_modules/.bin/tsc --strict --skipLibCheck --module nodenext --target es2022 --types node ./*.mts
 )
 
+node_packages interop/libraries/telemetry "$work/js/telemetry"
+cp interop/libraries/telemetry/*.mts "$work/js/telemetry/"
+(
+  cd "$work/js/telemetry"
+  ../library/node_modules/.bin/tsc --strict --skipLibCheck --module nodenext --target es2022 \
+    --typeRoots ../library/node_modules/@types --types node ./*.mts
+)
+
 cat sdk/python/requirements-dev.txt interop/libraries/drivers/requirements.txt >"$work/requirements.txt"
 python_packages "$work/requirements.txt" "$work/venv"
 link "$PWD/sdk/python/src" "$work/python"

@@ -191,6 +191,19 @@ class Running(Project):
         self.worker()
         self.assertEqual([event["state"][0] for event in self.events("signal", 7)[2::2]], ["READY", "READY", "FAILED"])
 
+    def test_a_task_has_its_own_retries_and_reports_its_failures(self):
+        self.write("shop/hooks.py", "from events import note\ndef report(job, error): note('failure', text=str(error))")
+        own = {
+            "TASK_SETTINGS": {"shop.tasks.flaky": {"max_attempts": 2, "backoff": 0.01}},
+            "ON_FAILURE": "shop.hooks.report",
+        }
+        self.write("settings.py", SETTINGS + f"OPTIONS.update({own!r})")
+        self.shell("flaky.using(queue_name='slow').enqueue(9)")
+        self.worker()
+        self.broker.dead_letters("slow", 1)
+        self.assertEqual([event["state"][0] for event in self.events("signal", 5)[2::2]], ["READY", "FAILED"])
+        self.assertEqual([event["text"] for event in self.events("failure", 2)], ["not yet"] * 2)
+
     def test_an_async_task_survives_a_kill_and_can_be_cancelled(self):
         self.client.declare("default", visibility=3, priorities=True)
         self.shell("wait.enqueue()")
@@ -246,8 +259,10 @@ while running.status == "READY":
     running.refresh()
 assert (running.status, running.attempts) == ("RUNNING", 1), running
 client.cancel(name_of(later))
-for result in (later, flaky.using(queue_name="slow").enqueue(0)):
-    raises(TaskResultDoesNotExist, "without a result", ended, result)
+raises(TaskResultDoesNotExist, "without a result", ended, later)
+assert ended(flaky.using(queue_name="slow").enqueue(0)).status == "SUCCESSFUL"  # the backend has created that queue
+client.declare("slow", keep_results=0)
+raises(TaskResultDoesNotExist, "without a result", ended, flaky.using(queue_name="slow").enqueue(0))
 for wrong in ("", 7, "other:0:0", "default:0:99:a", "default:99:0:a", name_of(good), name_of(good) + ":a"):
     raises(TaskResultDoesNotExist, ".", default_task_backend.get_result, wrong)
 """)

@@ -12,6 +12,7 @@ from unittest import mock
 
 import psycopg
 from fanfold import AsyncFanfold, Fanfold, FanfoldError, Tasks, current_job
+from pydantic import BaseModel
 from rig import BINARY, LIMIT, Rig
 
 ATTEMPTS = "share.delivery.count.limit"
@@ -203,12 +204,80 @@ class Outbox(InProcess):
         self.assertCountEqual(self.ran, [(DAY, "plain"), (DAY, "async")])
 
 
+class Address(BaseModel):
+    city: str | None = None
+    street: str | None = None
+
+
+class Change(BaseModel):
+    email: str | None = None
+    name: str | None = None
+    addresses: list[Address] = []
+
+
+class OwnSettings(InProcess):
+    def test_a_task_has_its_own_attempts_and_backoff(self):
+        tasks = Tasks(self.client)
+
+        def fail():
+            self.ran.append(current_job().headers["fanfold.task"])
+            raise KeyError("tray")
+
+        tasks.task(queue="q", name="once", max_attempts=1)(fail).enqueue()
+        tasks.task(queue="q", name="thrice", max_attempts=3, backoff=0.01)(fail).enqueue()
+        patient = tasks.task(queue="q", name="patient", backoff=3600)(fail).enqueue()
+        with self.assertLogs("fanfold", logging.WARNING) as logs:
+            self.work(tasks)
+            self.broker.dead_letters("q", 2)
+            self.soon(lambda: self.client.job(patient.name).state == "delayed")
+        self.assertEqual(sorted(self.ran), ["once", "patient", "thrice", "thrice", "thrice"])
+        self.assertEqual([record.levelname for record in logs.records], ["ERROR"] * 5)
+
+    def test_a_call_chooses_its_queue(self):
+        tasks, bill = self.application(extra_queues=["bulk"])
+        self.assertRaisesRegex(ValueError, "extra_queues", bill.using(queue="blk").enqueue, DAY)
+        self.assertEqual(bill.using(queue="bulk").using(key="k").enqueue(DAY).queue, "bulk")
+        self.work(tasks)
+        self.broker.await_success("bulk")
+        self.assertEqual(self.ran, [(DAY, "k")])
+
+    def test_unset_fields_stay_unset(self):
+        tasks = Tasks(self.client)
+
+        @tasks.task(queue="q")
+        def update(change: Change):
+            self.ran.append(change.model_dump(exclude_unset=True))
+
+        update.enqueue(Change(name=None, addresses=[Address(city="Oslo")]))
+        self.work(tasks)
+        self.broker.await_success("q")
+        self.assertEqual(self.ran, [{"name": None, "addresses": [{"city": "Oslo"}]}])
+
+
 class Guide(Rig):
     def test_the_programs_of_the_guide(self):
         self.write_guide("tasks.md")
-        for program in ("sign_up.py", "newsletter.py", "thumbnails.py", "test_jobs.py"):
+        for program in (
+            "sign_up.py",
+            "newsletter.py",
+            "thumbnails.py",
+            "shop/reports.py",
+            "test_jobs.py",
+            "test_running.py",
+        ):
             self.exits(self.start(program), 0)
+        self.assertIn("sending Reminder", self.log())
         worker = self.start("-u", "-m", "fanfold", "worker", "shop.jobs:tasks")
         self.await_log("sending Welcome to ada@example.com")
         self.await_log("sending News to", 2)
+        self.stop(worker)
+
+    def test_the_programs_for_those_who_leave_celery(self):
+        self.write_guide("celery-and-bullmq.md")
+        self.exits(self.start("enqueue.py"), 0)
+        worker = self.start("-u", "-m", "fanfold", "worker", "shop.jobs:tasks")
+        self.client.run_schedule("report")
+        self.await_log("sending to ada@example.com")
+        self.await_log("sending to team@example.com")
+        self.assertEqual(self.client.depth("bulk").delayed, 1)
         self.stop(worker)

@@ -58,6 +58,7 @@ class Node(BaseHTTPRequestHandler):
         """A body with "broker_version" is sent with that version's header, as from Fanfold 0.8 on."""
         text = json.dumps(body).encode()
         version = f"Fanfold-Version: {body['broker_version']}\r\n" if "broker_version" in body else ""
+        version += f"Fanfold-Feature-Level: {body['level']}\r\n" if "level" in body else ""
         head = f"HTTP/1.1 {body.get('status', 200)} -\r\n{version}Content-Length: {len(text)}\r\n\r\n"
         with suppress(ConnectionError):
             self.wfile.write(head.encode() + text)

@@ -17,7 +17,7 @@ SCHEDULE = {"name": "a", "topic": "q", "state": "active", "every": "1m30s", "nex
 
 class EncodingTest(FakeNodes):
     def sent(self, data, **options):
-        message = json.loads(encode_message(Message(data, **options), None, None).json)
+        message = json.loads(encode_message(Message(data, **options), {}, None).json)
         return message["headers"][0]["value"], message["value"]
 
     def test_dataclasses_uuids_dates_and_decimals_are_json(self):
@@ -44,7 +44,7 @@ class EncodingTest(FakeNodes):
         self.assertRaisesRegex(TypeError, "^id must be a str, not UUID", self.sent, 1, id=UUID(int=1))
 
     def test_a_cloud_event_gets_an_id(self):
-        message = json.loads(encode_message(Message(1, id="7", headers={"ce_specversion": "1.0"}), None, None).json)
+        message = json.loads(encode_message(Message(1, id="7", headers={"ce_specversion": "1.0"}), {}, None).json)
         self.assertIn({"key": "ce_id", "value": "7"}, message["headers"])
 
     def test_the_result_of_encode_chooses_the_content_type(self):
@@ -64,7 +64,7 @@ class EncodingTest(FakeNodes):
         self.assertEqual(values, ["client", "call", "message"])
 
     def test_text_is_utf8_and_a_lone_surrogate_is_refused_outside_json(self):
-        encoded = encode_message(Message("日本"), None, None)
+        encoded = encode_message(Message("日本"), {}, None)
         self.assertEqual(encoded.size, len(encoded.json) + 4)
         self.assertEqual(json.loads(self.sent(["\ud83d"])[1].encode()), ["\ud83d"])
         self.assertRaisesRegex(ValueError, "the data .* lone surrogate at index 1", self.sent, "a\ud83d")

@@ -24,6 +24,19 @@ class ClientTest(FakeNodes):
             self.assertEqual(raised.exception.code, "uncertain")
         self.assertEqual(["repeat" in call for call in self.calls], [False, False, True])
 
+    def test_an_uncertain_publish_is_repeated_with_its_token(self):
+        stored = {**OK, "level": 15}
+        answers = iter(
+            [stored, problem(503, "unavailable"), problem(503, "unavailable", not_stored=True), stored, stored]
+        )
+        queue = self.fake(lambda _: next(answers))
+        for value in range(3):
+            queue.publish("q", value)
+        tokens = [call["headers"].get("Fanfold-Retry-Token") for call in self.calls]
+        name = tokens[1].removesuffix(".0")
+        self.assertEqual(tokens, [None, f"{name}.0", f"{name}.0", f"{name}.0", f"{name}.1"])
+        self.assertEqual(["repeat" in call for call in self.calls], [False, False, True, True, False])
+
     def test_a_bad_message_fails_alone(self):
         queue = self.fake(lambda call: problem(400, "invalid") if "bad" in str(call["messages"]) else OK)
         with self.assertRaises(BatchError) as raised:

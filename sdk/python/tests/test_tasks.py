@@ -8,7 +8,7 @@ import json
 import pickle
 import random
 import unittest
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,9 +20,9 @@ from uuid import UUID
 from fakes import OK, FakeNodes, problem
 from pydantic import BaseModel, SecretStr
 
-from fanfold import BatchError, Fanfold, FanfoldError, InvalidArguments, NotATask, Tasks, UnknownTask, current_job
+from fanfold import BatchError, Fanfold, FanfoldError, InvalidArguments, Job, NotATask, Tasks, UnknownTask, current_job
 from fanfold._arguments import Arguments, Mismatch
-from fanfold.testing import as_current_job, make_job, record_tasks
+from fanfold.testing import as_current_job, make_job, record_tasks, run_tasks, run_tasks_async
 
 
 class Colour(enum.Enum):
@@ -112,7 +112,7 @@ class ArgumentTests(unittest.TestCase):
     def test_values_arrive_with_their_declared_types(self):
         for hint, value, encoded in ACCEPTED:
             with self.subTest(hint):
-                self.assertEqual(Arguments(function_of(hint)).encode((value,), {}), {"x": encoded})
+                self.assertEqual(Arguments(function_of(hint)).encode((value,), {})[0], {"x": encoded})
                 self.assertEqual(repr(decoded(hint, encoded)), repr(value))
 
     def test_other_values_are_refused(self):
@@ -234,3 +234,45 @@ class TaskTests(FakeNodes):
     def test_errors_can_cross_a_process_pool(self):
         for error in (UnknownTask("a"), InvalidArguments("a", "b"), NotATask()):
             self.assertEqual(str(pickle.loads(pickle.dumps(error))), str(error))
+
+
+class RunTasksTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.seen: list[object] = []
+
+        def note(job: Job[bytes], call_next: Callable[[], object]) -> object:
+            self.seen.append(job.headers["fanfold.task"])
+            return call_next()
+
+        self.tasks = Tasks(Fanfold("http://127.0.0.1:1"), middleware=[note])
+
+        @self.tasks.task(queue="q")
+        async def inner(numbers: tuple[int, ...]) -> None:
+            self.seen.append(1 // len(numbers) and numbers)
+
+        @self.tasks.task(queue="q")
+        def outer(numbers: list[int]) -> None:
+            inner.using(delay=3600).enqueue(tuple(numbers))
+
+        self.outer = outer
+
+    def test_jobs_and_those_that_they_enqueue_run_through_the_middleware(self) -> None:
+        with run_tasks(self.tasks):
+            self.outer.enqueue([7])
+            self.assertEqual(self.seen, [])
+
+        async def in_async_test() -> None:
+            async with run_tasks_async(self.tasks):
+                await self.outer.enqueue_async([8])
+
+        asyncio.run(in_async_test())
+        self.assertEqual(self.seen, ["outer", "inner", (7,), "outer", "inner", (8,)])
+
+    def test_a_failure_reaches_the_test(self) -> None:
+        with self.assertRaises(ZeroDivisionError), run_tasks(self.tasks):
+            self.outer.enqueue([])
+
+    def test_celerys_names_lead_to_the_equivalent(self) -> None:
+        self.assertRaisesRegex(AttributeError, "enqueue", getattr, self.outer, "delay")
+        self.assertRaisesRegex(TypeError, "max_attempts", self.tasks.task, queue="q", max_retries=3)
+        self.assertRaisesRegex(TypeError, "write delay", self.outer.using, countdown=3)

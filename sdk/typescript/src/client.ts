@@ -7,13 +7,14 @@ import { withMiddleware } from "./middleware.js";
 import { BatchError, Outbox, type Published } from "./publisher.js";
 import { encodeSchedule, scheduleOf, schedulePath, type Schedule, type ScheduleOptions, type ShownSchedule } from "./schedules.js";
 import { onShutdown } from "./signals.js";
+import { sending, traceHeaders } from "./spans.js";
 import { Transport, type Connection } from "./transport.js";
 import { Waits, lookupPath, splitRef, type WaitOptions } from "./waits.js";
 import { jobPath, queuePath, withOptionNames } from "./wire.js";
 import { BadHandler, Worker, type BatchHandler, type BatchOptions, type Handler, type SubscribeOptions } from "./worker.js";
 
 export interface Config extends Connection {
-  /** Returns the caller's W3C trace context. It becomes the header traceparent of each published job. */
+  /** Returns the caller's W3C trace context. It becomes the header traceparent of each published job. OpenTelemetry needs no such function. */
   traceparent?: () => string | undefined;
   /** Converts the data of each published job, unless the call has this option too. */
   encode?: Encode | undefined;
@@ -92,21 +93,25 @@ export class Fanfold {
    * After a FanfoldError with the code `uncertain` the job may be stored. After any other it is not.
    */
   async publish<T>(topic: string, data: T, options: PublishOptions<T> = {}): Promise<Published> {
-    const message = encodeMessage({ ...checkOptions(options), data }, this.#defaults());
-    const result = await this.#outbox(topic).add(message);
-    if (result instanceof FanfoldError) throw result;
-    return result;
+    return sending(topic, checkOptions(options).headers, async () => {
+      const message = encodeMessage({ ...options, data }, this.#defaults());
+      const result = await this.#outbox(topic).add(message);
+      if (result instanceof FanfoldError) throw result;
+      return result;
+    });
   }
 
   /** Stores any number of jobs. Each can fail alone, and a BatchError then says which ones did. */
   async publishBatch(topic: string, messages: Message[], options: Pick<PublishOptions, "encode"> = {}): Promise<Published[]> {
     const { encode, ...rest } = checkOptions(options);
     refuseUnknown(rest);
-    const defaults = this.#defaults(encode);
-    const encoded = messages.map((message) => encodeMessage(message, defaults));
-    const results = await Promise.all(encoded.map((message) => this.#outbox(topic).add(message)));
-    if (results.some((result) => result instanceof FanfoldError)) throw new BatchError(results);
-    return results as Published[];
+    return sending(topic, undefined, async () => {
+      const defaults = this.#defaults(encode);
+      const encoded = messages.map((message) => encodeMessage(message, defaults));
+      const results = await Promise.all(encoded.map((message) => this.#outbox(topic).add(message)));
+      if (results.some((result) => result instanceof FanfoldError)) throw new BatchError(results);
+      return results as Published[];
+    });
   }
 
   /**
@@ -265,7 +270,8 @@ export class Fanfold {
   }
 
   #defaults(encode = this.#encode): Defaults {
-    return { traceparent: this.#traceparent?.(), encode };
+    const traceparent = this.#traceparent?.();
+    return { trace: traceparent ? { traceparent } : traceHeaders(), encode };
   }
 
   #outbox(topic: string): Outbox {

@@ -55,10 +55,22 @@ export function checkInteger(name: string, value: number, least: number, most: n
   throw new RangeError(`${name} is ${inspect(value)}; it must be a whole number from ${least} to ${most}`);
 }
 
+/** What those who come from BullMQ try first. docs/guides/celery-and-bullmq.md has the whole list. */
+const BULLMQ_OPTIONS = new Map([
+  ["attempts", "define the task with maxAttempts"],
+  ["jobId", "write key and set the queue's replaceWaiting to run the latest job, or write id and set its dedupWindow to run the first"],
+  ["removeOnComplete", "finished jobs are kept only if the queue has keepResults"],
+  ["removeOnFail", "failed jobs become dead letters"],
+  ["repeat", "call declareSchedule"],
+  ["limiter", "set the queue's rate"],
+]);
+
 /** Refuses the options that are left over. Plain JavaScript has no compiler that finds misspelt ones. */
 export function refuseUnknown(rest: object): void {
   const [name] = Object.keys(rest);
-  if (name !== undefined) throw new TypeError(`there is no option "${name}"`);
+  if (name === undefined) return;
+  const hint = BULLMQ_OPTIONS.get(name);
+  throw new TypeError(`there is no option "${name}"${hint ? `; ${hint}` : ""}`);
 }
 
 export function checkOptions<T extends object>(options: T): T {

@@ -13,6 +13,7 @@ export type { Schedule, ScheduleOptions } from "./schedules.js";
 export { InvalidArguments, type Parse } from "./task-arguments.js";
 export type { AsJson, Enqueued } from "./task-handles.js";
 export type { TaskQueueOptions } from "./task-queues.js";
-export { NotATask, Tasks, UnknownTask, type Task, type TaskCall, type TaskOptions, type TasksConfig, type WorkOptions } from "./tasks.js";
+export type { RetryOptions } from "./task-retries.js";
+export { NotATask, Tasks, UnknownTask, type DefineOptions, type Task, type TaskCall, type TaskOptions, type TasksConfig, type WorkOptions } from "./tasks.js";
 export { WaitTimeout, type WaitOptions } from "./waits.js";
 export type { BatchHandler, BatchOptions, Handler, SubscribeOptions } from "./worker.js";

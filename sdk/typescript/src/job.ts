@@ -82,6 +82,7 @@ export interface Job<T = unknown> {
 /** The parts of a lease that a job uses. */
 interface JobLease extends Pick<Job, "signal" | "shutdown"> {
   result: PendingResult | undefined;
+  ownRetries: ((failure: Verdict) => Verdict) | undefined;
   warnOfNoResults(): void;
 }
 
@@ -137,12 +138,16 @@ export class Delivery<T> implements Job<T> {
     return (value) => (this.#lease.result ? this.#lease.result.setValue(value) : this.#lease.warnOfNoResults());
   }
 
+  static setOwnRetries(job: Job, ownRetries: (failure: Verdict) => Verdict): void {
+    if (#lease in job) job.#lease.ownRetries = ownRetries;
+  }
+
   static keepsResult(job: Job): boolean {
     return #lease in job && job.#lease.result !== undefined;
   }
 }
 
-const MAX_DELAY_MS = 365 * 24 * 3600 * 1000;
+export const MAX_DELAY_MS = 365 * 24 * 3600 * 1000;
 const MAX_REASON = 1000;
 
 /** A time that has just passed means now. */

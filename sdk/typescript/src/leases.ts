@@ -4,7 +4,7 @@ import { OpenRequests, between, race, type Request } from "./requests.js";
 import { MAX_REQUEST_BYTES, PendingResult, withResults } from "./results.js";
 import { backoff, within } from "./timers.js";
 import type { Transport } from "./transport.js";
-import { MAX_BATCH, duration, errorOf, type Result, type Taken } from "./wire.js";
+import { MAX_BATCH, TASK_HEADER, duration, errorOf, type Result, type Taken } from "./wire.js";
 
 const TICK_MS = 50;
 const SHORTEST_VISIBILITY_MS = 1000;
@@ -64,6 +64,10 @@ export class Lease {
   result: PendingResult | undefined;
   /** The text of the handler's error. It is logged once the verdict is final. */
   failure: string | undefined;
+  /** Changes a nack that counts as an attempt. */
+  ownRetries: ((failure: Verdict) => Verdict) | undefined;
+  /** The program's hook, until it has been called. */
+  onFailure: ((error: unknown) => void) | undefined;
   /** Why a broker or a shutdown has ended the job. */
   ended: FanfoldError | undefined;
   /** When the handler was told to stop. */
@@ -103,6 +107,12 @@ export class Lease {
   /** Each extension now reports the shutdown, so that a kill does not count as a crash. */
   get reportsShutdown(): boolean {
     return this.outcomes && this.#shutdown?.signal.aborted === true;
+  }
+
+  reportFailure(error: unknown): void {
+    const hook = this.onFailure;
+    this.onFailure = undefined;
+    hook?.(error);
   }
 
   announceShutdown(reason: FanfoldError): void {
@@ -203,6 +213,7 @@ export class Leases {
     if (lease.verdict || lease.controller.signal.aborted) return;
     this.transport.warn(`job ${lease.taken.job} must stop: ${reason.message}`);
     lease.stoppedAt = performance.now();
+    if (reason.code === "ran_too_long") lease.reportFailure(reason); // its handler may never return
     lease.controller.abort(reason);
   }
 
@@ -242,12 +253,22 @@ export class Leases {
   }
 
   #enqueue(lease: Lease): void {
-    if (lease.failure !== undefined) {
-      const outcome = lease.verdict?.interrupted ? "is interrupted by the shutdown" : "has failed";
-      this.transport.warn(`job ${lease.taken.job} ${outcome} at delivery ${lease.taken.deliveries}: ${lease.failure}`);
+    if (lease.failure !== undefined && lease.verdict) {
+      const { action, interrupted } = lease.verdict;
+      this.#logFailure(lease, interrupted);
+      if (lease.ownRetries && action === "nack" && !interrupted) lease.verdict = lease.ownRetries(lease.verdict);
     }
     if (lease.lost && lease.verdict !== ACK) this.held.delete(lease);
     else this.#unsent.push(lease);
+  }
+
+  /** Error trackers and alerts usually react only to errors, so a task's failure is logged as one. */
+  #logFailure({ taken, failure }: Lease, interrupted: boolean | undefined): void {
+    const task = taken.headers?.findLast(({ key }) => key === TASK_HEADER)?.value;
+    const subject = task ? `job ${taken.job} of task ${JSON.stringify(task.slice(0, 200))}` : `job ${taken.job}`;
+    const text = `${subject} ${interrupted ? "is interrupted by the shutdown" : "has failed"} at delivery ${taken.deliveries}: ${failure}`;
+    if (task && !interrupted) this.transport.error(text);
+    else this.transport.warn(text);
   }
 
   /** Returns the success of a job with this name whose ack is not confirmed, and forgets it. */

@@ -31,7 +31,8 @@ export interface Message extends PublishOptions {
 
 /** What a client adds to each of its messages. */
 export interface Defaults {
-  traceparent?: string | undefined;
+  /** The headers of the caller's trace. */
+  trace?: Record<string, string>;
   encode?: Encode | undefined;
 }
 
@@ -84,11 +85,11 @@ function valueOf(data: unknown, encode?: Encode): [contentType: string, Value] {
 }
 
 /** Returns a job's value, and all its headers. */
-export function contentOf(message: Message, { traceparent, encode }: Defaults): [Value, Record<string, string>] {
+export function contentOf(message: Message, { trace, encode }: Defaults): [Value, Record<string, string>] {
   const [contentType, value] = valueOf(message.data, message.encode ?? encode);
   checkText("key", message.key);
   checkText("id", message.id);
-  const all: Record<string, string> = { "content-type": contentType, ...(traceparent && { traceparent }) };
+  const all: Record<string, string> = { "content-type": contentType, ...trace };
   const given = message.headers ?? {};
   if (Symbol.iterator in Object(given)) throw new TypeError("headers must be a plain object; convert a Map or Headers with Object.fromEntries");
   for (const [name, text] of Object.entries(given)) {

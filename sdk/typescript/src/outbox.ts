@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 import { checkInteger, checkOptions, refuseUnknown } from "./errors.js";
 import { contentOf, type PublishOptions } from "./message.js";
+import { sending, traceHeaders } from "./spans.js";
 import { executorOf, insertInTransaction, type OrmTransaction, type Transaction } from "./transactions.js";
 import { bytesOf, duration } from "./wire.js";
 
@@ -21,13 +22,17 @@ const DAY_MS = 24 * 3600 * 1000;
  * publishes the job at least once; otherwise never. The data and the options are those of publish. It talks to no broker.
  */
 export async function publishTx<T>(tx: Transaction | OrmTransaction, topic: string, data: T, options: PublishTxOptions<T> = {}): Promise<string> {
-  const { table = "fanfold_outbox", key, id, delay, priority, ttl, headers, encode, ...rest } = checkOptions(options);
+  return sending(topic, checkOptions(options).headers, () => insert(tx, topic, data, options));
+}
+
+async function insert<T>(tx: Transaction | OrmTransaction, topic: string, data: T, options: PublishTxOptions<T>): Promise<string> {
+  const { table = "fanfold_outbox", key, id, delay, priority, ttl, headers, encode, ...rest } = options;
   refuseUnknown(rest);
   const execute = executorOf(tx);
   if (!TABLE.test(table)) throw new TypeError(`the table is ${inspect(table)}; it must be NAME or SCHEMA.NAME, of a-z, 0-9 and _`);
   if (!TOPIC.test(checkString("the topic", topic))) throw new TypeError(`the topic is ${inspect(topic)}, which is not a valid topic name`);
 
-  const [value, all] = contentOf({ data, key, id, headers, encode }, {});
+  const [value, all] = contentOf({ data, key, id, headers, encode }, { trace: traceHeaders() });
   const jobId = checkString("id", id ?? all["fanfold.id"] ?? all.ce_id ?? randomUUID());
   if (jobId === "") throw new TypeError("id is empty; it must be at least one character");
   const eventId = checkString("the header ce_id", all.ce_id || jobId);

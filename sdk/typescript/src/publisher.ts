@@ -3,6 +3,7 @@ import { FanfoldError } from "./errors.js";
 import type { Encoded } from "./message.js";
 import { OpenRequests, race, type Request } from "./requests.js";
 import { backoff, setPatientTimeout } from "./timers.js";
+import { TOKEN_LEVEL, tokenHeader, type Token } from "./tokens.js";
 import { LAST_RESPONSE_MS, type Transport } from "./transport.js";
 import { MAX_BATCH, brokerTooOld, duration, encodeName, errorOf, withOptionNames, type Result } from "./wire.js";
 
@@ -42,6 +43,9 @@ interface Pending extends Encoded {
   doubt?: FanfoldError;
   /** It shared a request that was refused as a whole. */
   alone?: boolean;
+  /** That of its request, which is repeated as a whole while it is in doubt. */
+  token?: Token | undefined;
+  stored?: boolean;
   timer: NodeJS.Timeout;
   resolve(result: Published | FanfoldError): void;
 }
@@ -61,11 +65,16 @@ interface Response {
 const MAX_BYTES = 1_000_000;
 /** Enough for all the requests that a frozen node can hold until they time out. */
 const MAX_REQUESTS = 64;
+/** These refusals of several messages may be due to only one. */
+const OF_ONE_MESSAGE = ["invalid", "too_large", "queue_full"];
 
 /**
  * The messages on their way to one topic. There is one request at a time, so they keep their order,
  * and those that come meanwhile share the next request. A late request holds up only the later messages
  * with one of its keys. An outbox ends when it is empty.
+ *
+ * A request whose outcome is uncertain is repeated with its retry token. Older brokers have no tokens, so there
+ * only the messages with an id are repeated.
  */
 export class Outbox {
   readonly done: Promise<void>;
@@ -116,6 +125,9 @@ export class Outbox {
 
   /** Calls `proceed` when the request has ended or is late. */
   async #request(batch: Pending[], proceed: () => void): Promise<void> {
+    // The first attempt must be known to honour the token, so an earlier response decides.
+    const token = this.transport.featureLevel >= TOKEN_LEVEL && !batch[0]!.doubt ? this.transport.tokens.take() : undefined;
+    for (const message of batch) message.token = token;
     const request = this.#open.add(this.#start(batch, Boolean(batch[0]!.doubt)));
     const copies = new OpenRequests();
     this.#requests++;
@@ -130,11 +142,29 @@ export class Outbox {
     }
     this.#record(batch, await request.response);
     copies.cancelAll();
+    if (token) {
+      await this.#repeat(batch, token, request, proceed);
+      this.transport.tokens.release(token);
+    }
     if (batch.some(({ key }) => this.#failing.has(key))) await backoff(++this.#failures);
     else if (this.#failing.size === 0) this.#failures = 0;
     this.#requests--;
     this.#release(batch.map(({ key }) => key), request);
     proceed();
+  }
+
+  /** Repeats all messages that are in doubt, even if their time is over, because the broker counts them. */
+  async #repeat(batch: Pending[], token: Token, original: Request<Response>, proceed: () => void): Promise<void> {
+    for (let failures = 0; ; failures++) {
+      const doubtful = batch.filter((message) => message.token === token);
+      const waiting = new Set(doubtful.filter((message) => this.#pending.has(message)).map(({ key }) => key));
+      if (waiting.size === 0) return;
+      this.#release([undefined, ...batch.map(({ key }) => key).filter((key) => !waiting.has(key))], original);
+      proceed();
+      await backoff(failures);
+      if (!doubtful.some((message) => this.#pending.has(message))) return;
+      this.#record(doubtful, await race(() => this.#open.add(this.#start(doubtful, true))));
+    }
   }
 
   #release(keys: (string | undefined)[], request: Request<Response>): void {
@@ -144,7 +174,7 @@ export class Outbox {
     this.#onChange();
   }
 
-  /** Repeats the messages of a late request that have ids. Only the original can make a message fail. */
+  /** Repeats the messages of a late request, if that is safe. Only the original can make a message fail. */
   async #sendCopies(batch: Pending[], original: Request<Response>, open: OpenRequests): Promise<void> {
     for (let failures = 0; original.result === undefined; failures++) {
       const messages = this.#repeatable(batch);
@@ -161,6 +191,10 @@ export class Outbox {
 
   /** A copy must not overtake an earlier message that has the same key and no id. */
   #repeatable(batch: Pending[]): Pending[] {
+    if (batch[0]!.token) {
+      const isAwaited = batch.some((message) => this.#pending.has(message) && !message.overdue);
+      return batch.filter((message) => isAwaited && !message.stored);
+    }
     const blocked = new Set<string | undefined>();
     return batch.filter((message) => {
       if (!message.hasId && message.key !== undefined) blocked.add(message.key);
@@ -198,7 +232,7 @@ export class Outbox {
     let size = 0;
     for (const message of this.#pending) {
       const first = batch[0];
-      if (message.request || this.#busy.has(message.key)) continue;
+      if (message.request || message.token || this.#busy.has(message.key)) continue;
       if (first && this.#failing.has(first.key) !== this.#failing.has(message.key)) continue;
       size += message.size;
       const full = batch.length === MAX_BATCH || size > MAX_BYTES;
@@ -209,10 +243,11 @@ export class Outbox {
   }
 
   #start(batch: Pending[], repeat: boolean): Request<Response> {
-    // The broker refuses a repeat unless all queues of the topic would still find the duplicate.
+    // Without a token, the broker refuses a repeat unless all queues of the topic would still find the duplicate.
     const query = repeat ? `?repeat=${duration("repeat", performance.now() - batch[0]!.since)}` : "";
     const body = `{"messages":[${batch.map((message) => message.json).join()}]}`;
-    return this.transport.start("POST", this.#path + query, { body, repeatable: repeat });
+    const token = batch[0]!.token;
+    return this.transport.start("POST", this.#path + query, { body, headers: token && tokenHeader(token), repeatable: repeat });
   }
 
   #record(batch: Pending[], answer: Response | FanfoldError): void {
@@ -220,16 +255,23 @@ export class Outbox {
     if (this.#failing.size === 0) this.#lastError = undefined;
     for (const [i, message] of batch.entries()) {
       message.request = undefined;
-      if (!this.#pending.has(message)) continue;
-      if (!(answer instanceof FanfoldError)) this.#answered(message, answer.results[i]!);
-      else if (batch.length > 1 && ["invalid", "too_large"].includes(answer.code)) message.alone = true;
-      else this.#failed(message, answer);
+      const problem = answer instanceof FanfoldError ? undefined : answer.results[i]!.error;
+      const error = answer instanceof FanfoldError ? answer : problem && errorOf(problem);
+      // With a token, the messages of a partition are refused together.
+      const isShared = batch.length > 1 && (message.token || answer instanceof FanfoldError);
+      if (error?.code === "uncertain") message.doubt = error;
+      if (!this.#pending.has(message)) message.stored ||= !error;
+      else if (error && isShared && OF_ONE_MESSAGE.includes(error.code)) message.alone = true;
+      else if (answer instanceof FanfoldError) this.#failed(message, answer);
+      else this.#answered(message, answer.results[i]!);
+      if (message.stored || !message.doubt) message.token = undefined;
     }
   }
 
   #answered(message: Pending, result: Stored): void {
     const duplicate = result.duplicate && message.doubt ? undefined : Boolean(result.duplicate);
     if (result.warning) this.transport.warnSeldom(`publish to ${this.topic}: ${withOptionNames(result.warning)}`);
+    message.stored ||= !result.error;
     if (result.error) this.#failed(message, errorOf(result.error));
     else if (result.job === undefined) this.#finish(message, new FanfoldError("uncertain", `publish to ${this.topic}: the job may be stored, but ${brokerTooOld().message}`));
     else this.#finish(message, publishedOf(result.job, result.identity, duplicate));
@@ -237,8 +279,7 @@ export class Outbox {
 
   #failed(message: Pending, error: FanfoldError): void {
     if (error.temporary) this.#failing.add(message.key);
-    if (error.code === "uncertain") message.doubt = error;
-    if (!error.temporary || message.overdue || (message.doubt && !message.hasId)) return this.#giveUp(message, error);
+    if (!error.temporary || message.overdue || (message.doubt && !message.hasId && !message.token)) return this.#giveUp(message, error);
     this.#lastError = error;
     this.transport.warnSeldom(`publish to ${this.topic}: ${error.message}; trying again`);
   }

@@ -50,6 +50,8 @@ export class Request<T = unknown> {
   status = 0;
   /** Whether the response has the Fanfold-Version header. */
   hasVersion = false;
+  /** The cluster's feature level, or 0 if the response has none. */
+  featureLevel = 0;
   /** Closes the connection. */
   abort = () => {};
   #resolveResponse!: (result: T | FanfoldError) => void;

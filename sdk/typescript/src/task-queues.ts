@@ -69,9 +69,14 @@ export async function ensureQueue(transport: Transport, queue: string, body: str
   }
 }
 
-export async function warnOfShortRetries(transport: Transport, queue: string, signal: AbortSignal): Promise<void> {
+/** `attempts` has the limits of the queue's tasks, by name. */
+export async function warnOfShortRetries(transport: Transport, queue: string, attempts: Map<string, number>, signal: AbortSignal): Promise<void> {
   const { retries } = await transport.call<Made>("PUT", `${queuePath(queue, undefined)}&dry_run=true`, JSON.stringify(KEEP_EXISTING), { signal });
-  if (!retries || retries.max_deliveries < 0 || retries.period_ms >= SHORT_RETRIES_MS) return;
+  if (!retries || retries.max_deliveries < 0) return;
+  for (const [task, most] of attempts) {
+    if (most > retries.max_deliveries) transport.warn(`task "${task}" allows ${most} attempts, but queue "${queue}" allows only ${retries.max_deliveries}`);
+  }
+  if (retries.period_ms >= SHORT_RETRIES_MS) return;
   transport.warn(
     `queue "${queue}" retries a failed job for only ${Math.floor(retries.period_ms / 1000)} seconds, so a deploy or a short outage can turn jobs into ` +
       `dead letters; run: fanfold queue create ${queue} --retry-for 8h --backoff 10s`,

@@ -13,13 +13,13 @@ import { onShutdown } from "./signals.js";
 import { argumentsOf, encodeArguments, readValue, type Parse } from "./task-arguments.js";
 import { RECORDED, handleOf, type Enqueued } from "./task-handles.js";
 import { creationBody, ensureQueue, warnOfShortRetries, type TaskQueueOptions } from "./task-queues.js";
+import { beginAttempt, checkRetries, type RetryOptions } from "./task-retries.js";
 import type { OrmTransaction, Transaction } from "./transactions.js";
 import type { Transport } from "./transport.js";
 import { splitRef, type Waits } from "./waits.js";
-import { queuePath } from "./wire.js";
+import { TASK_HEADER, queuePath } from "./wire.js";
 import type { SubscribeOptions } from "./worker.js";
 
-const HEADER = "fanfold.task";
 const NAME = /^\w[\w.-]{0,199}$/;
 
 /** The worker has no handler for a job's task. The attempt has failed, so the job survives a rolling deploy. */
@@ -36,11 +36,16 @@ export class NotATask extends FanfoldError {
   override name = "NotATask";
 
   constructor() {
-    super("not_a_task", `the job has no ${HEADER} header; enqueue it as a task, or publish it to another queue`);
+    super("not_a_task", `the job has no ${TASK_HEADER} header; enqueue it as a task, or publish it to another queue`);
   }
 }
 
 export type TaskOptions = Omit<PublishOptions, "encode">;
+
+export interface DefineOptions<Args> extends RetryOptions {
+  queue: string;
+  parse?: Parse<Args> | undefined;
+}
 
 declare const resultType: unique symbol;
 
@@ -64,8 +69,8 @@ export interface Task<Args, Result = unknown> {
   readonly queue: string;
   /** Registers the handler. A return is an ack, and an exception is a nack. The return value is the job's result. */
   readonly handle: (handler: (args: Args, job: Job) => Result | PromiseLike<Result>) => Task<Args, Result>;
-  /** Returns a copy of the task whose jobs also get these options. */
-  readonly using: (options: TaskOptions) => Task<Args, Result>;
+  /** Returns a copy of the task whose jobs also get these options. `queue` must be that of some task, or one of the `extraQueues`. */
+  readonly using: (options: TaskOptions & { queue?: string | undefined }) => Task<Args, Result>;
   /** Stores a job, as `publish` does. */
   readonly enqueue: (args: Args) => Promise<Enqueued<Result>>;
   /** Rebuilds a handle from its `ref`, in any process and without a request. */
@@ -79,13 +84,15 @@ export interface Task<Args, Result = unknown> {
 export interface TasksConfig {
   /** Settings by queue name. They are used only if the queue has to be created. */
   queues?: Record<string, TaskQueueOptions> | undefined;
+  /** Queues that are no task's default, for `using({ queue })`. Workers take their jobs too. */
+  extraQueues?: readonly string[] | undefined;
   /** Where `enqueueTx` writes. The default is fanfold_outbox. */
   outboxTable?: string | undefined;
 }
 
 /** The options apply to each queue separately. */
 export interface WorkOptions extends Omit<SubscribeOptions<object>, "group" | "decode"> {
-  /** The default is the queues of all tasks that have a handler. */
+  /** The default is the queues of all tasks that have a handler, and the `extraQueues`. */
   queues?: readonly string[] | undefined;
 }
 
@@ -93,17 +100,21 @@ interface Definition<Args> {
   name: string;
   queue: string;
   parse: Parse<Args> | undefined;
+  retries: RetryOptions;
   handler?: (args: Args, job: Job) => unknown;
 }
 
 /** The lists of `recordTasks`, which receive the calls in place of the broker. */
 export const recordings = new WeakMap<Tasks, TaskCall[]>();
 
+/** The function with which each Tasks runs a job, for `runTasks`. */
+export const dispatchers = new WeakMap<Tasks, (job: Job<object>) => unknown>();
+
 /** Keeps the client's encode option away from the arguments. */
 const unchanged = (json: string) => json;
 
-function publishOptionsOf({ task, options }: TaskCall): PublishOptions {
-  return { ...options, encode: unchanged, headers: { ...options.headers, "content-type": "application/json", [HEADER]: task } };
+export function publishOptionsOf({ task, options }: TaskCall): PublishOptions {
+  return { ...options, encode: unchanged, headers: { ...options.headers, "content-type": "application/json", [TASK_HEADER]: task } };
 }
 
 function checkTaskOptions(options: TaskOptions): TaskOptions {
@@ -123,13 +134,18 @@ export class Tasks {
   readonly #enqueues: Set<Promise<unknown>>;
   readonly #outboxTable: string | undefined;
   readonly #creationBodies: Map<string, string>;
+  readonly #extraQueues: string[];
   readonly #definitions = new Map<string, Definition<any>>();
   /** Concurrent callers share a queue's creation, and continue in their order. */
   readonly #creations = new Map<string, Promise<void>>();
 
   constructor(client: Fanfold, config: TasksConfig = {}) {
-    const { queues = {}, outboxTable, ...rest } = checkOptions(config);
+    const { queues = {}, extraQueues = [], outboxTable, ...rest } = checkOptions(config);
     refuseUnknown(rest);
+    if (!Array.isArray(extraQueues)) throw new TypeError("extraQueues must be an array of names");
+    for (const queue of extraQueues) queuePath(queue, undefined); // checks the name
+    this.#extraQueues = [...extraQueues];
+    dispatchers.set(this, (job) => this.#dispatch(job));
     this.#client = client;
     const internals = internalsOf.get(client);
     if (!internals) throw new TypeError("the first argument must be a client, such as new Fanfold()");
@@ -141,17 +157,17 @@ export class Tasks {
   }
 
   /** Defines a task, without a request. Waiting jobs refer to its name, so keep the name stable. */
-  define<Args extends object = Record<string, never>, Result = unknown>(name: string, options: { queue: string; parse?: Parse<Args> | undefined }): Task<Args, Result> {
-    const { queue, parse, ...rest } = checkOptions(options);
+  define<Args extends object = Record<string, never>, Result = unknown>(name: string, options: DefineOptions<Args>): Task<Args, Result> {
+    const { queue, parse, maxAttempts, backoff, maxBackoff, ...rest } = checkOptions(options);
     refuseUnknown(rest);
     queuePath(queue, undefined); // checks the name
     if (typeof name !== "string" || !NAME.test(name)) {
       throw new TypeError(`invalid task name ${inspect(name)}: use 1 to 200 letters, digits, underscores, and (except at the start) dots and hyphens`);
     }
     if (this.#definitions.has(name)) throw new TypeError(`task "${name}" is already defined`);
-    const definition = { name, queue, parse };
+    const definition = { name, queue, parse, retries: checkRetries({ maxAttempts, backoff, maxBackoff }) };
     this.#definitions.set(name, definition);
-    return this.#taskOf(definition, {});
+    return this.#taskOf(definition, queue, {});
   }
 
   /** Stores the jobs of any mix of tasks. Each can fail alone, and a BatchError then says which ones did. */
@@ -172,7 +188,8 @@ export class Tasks {
   /** Runs the tasks that have a handler, with one `subscribe` for each queue. If one fails, the others shut down. */
   async work(options: WorkOptions = {}): Promise<void> {
     const handled = [...this.#definitions.values()].filter(({ handler }) => handler).map(({ queue }) => queue);
-    const { queues = handled, signal, concurrency, grace, middleware, ...rest } = checkOptions(options);
+    if (handled.length > 0) handled.push(...this.#extraQueues);
+    const { queues = handled, signal, concurrency, grace, middleware, onFailure, ...rest } = checkOptions(options);
     refuseUnknown(rest);
     if (queues.length === 0) throw new TypeError("there is no queue to work on; call task.handle() first");
     for (const queue of queues) {
@@ -181,7 +198,7 @@ export class Tasks {
     const stop = new AbortController();
     setMaxListeners(0, stop.signal); // one for each queue
     const forget = onShutdown(signal, () => stop.abort());
-    const workOn = (queue: string) => this.#workOn(queue, stop.signal, { concurrency, grace, middleware }).finally(() => stop.abort());
+    const workOn = (queue: string) => this.#workOn(queue, stop.signal, { concurrency, grace, middleware, onFailure }).finally(() => stop.abort());
     const results = await Promise.allSettled([...new Set(queues)].map(workOn));
     forget();
     for (const result of results) {
@@ -196,24 +213,32 @@ export class Tasks {
       if (signal.aborted || (error instanceof FanfoldError && error.code === "closed")) return;
       throw error;
     }
-    warnOfShortRetries(this.#transport, queue, signal).catch(() => {}); // the worker reports outages and refusals
+    const tasks = [...this.#definitions.values()].filter((task) => task.queue === queue || this.#extraQueues.includes(queue));
+    const attempts = new Map(tasks.map(({ name, retries }) => [name, retries.maxAttempts ?? 0]));
+    warnOfShortRetries(this.#transport, queue, attempts, signal).catch(() => {}); // the worker reports outages and refusals
     await this.#client.subscribe(queue, (job) => this.#dispatch(job), { ...options, signal, decode: readValue });
   }
 
   #dispatch(job: Job<object>): unknown {
-    const name = job.headers[HEADER];
+    const name = job.headers[TASK_HEADER];
     if (!name) throw new NotATask();
-    const { handler, parse } = this.#definitions.get(name) ?? {};
+    const { handler, parse, retries = {} } = this.#definitions.get(name) ?? {};
     if (!handler) throw new UnknownTask(name);
+    beginAttempt(job, retries);
     const returned = handler(argumentsOf(name, job.data, parse), job);
     return Delivery.keepsResult(job) ? keepResult(job, returned) : returned;
   }
 
-  #taskOf<Args, Result>(definition: Definition<Args>, options: TaskOptions): Task<Args, Result> {
-    const { name, queue, parse } = definition;
+  #hasQueue(queue: string): boolean {
+    return this.#extraQueues.includes(queue) || [...this.#definitions.values()].some((task) => task.queue === queue);
+  }
+
+  #taskOf<Args, Result>(definition: Definition<Args>, queue: string, options: TaskOptions): Task<Args, Result> {
+    const { name, parse } = definition;
     const prepare = (args: Args, extra?: unknown): TaskCall<Result> => {
       // Array.map passes an index, which is harmless.
       if (typeof extra === "object") throw new TypeError("pass a job's options with using, as in task.using({ delay }).enqueue(args)");
+      if (queue !== definition.queue && !this.#hasQueue(queue)) throw new TypeError(`no task uses queue "${queue}"; to send jobs there, add it to extraQueues`);
       return { task: name, queue, json: encodeArguments(name, args, parse), options };
     };
     const task: Task<Args, Result> = {
@@ -225,7 +250,10 @@ export class Tasks {
         definition.handler = handler;
         return task;
       },
-      using: (more) => this.#taskOf(definition, { ...options, ...checkTaskOptions(more) }),
+      using: (given) => {
+        const { queue: chosen = queue, ...more } = checkOptions(given);
+        return this.#taskOf(definition, chosen, { ...options, ...checkTaskOptions(more) });
+      },
       prepare,
       enqueue: async (args, extra?: unknown) => this.#enqueue(prepare(args, extra)),
       fromRef: (ref) => this.#fromRef(name, queue, ref),
@@ -236,7 +264,7 @@ export class Tasks {
 
   #fromRef<Result>(task: string, queue: string, ref: string): Enqueued<Result> {
     const { name } = splitRef(ref);
-    if (/^(.*):\d+:\d+$/.exec(name)?.[1] !== queue) throw new FanfoldError("not_found", `${inspect(ref.slice(0, 300))} is not the ref of a job in queue "${queue}"`);
+    if (!this.#hasQueue(/^(.*):\d+:\d+$/.exec(name)?.[1] ?? "")) throw new FanfoldError("not_found", `${inspect(ref.slice(0, 300))} is not the ref of a job in queue "${queue}"`);
     return handleOf(this.#waits, task, { name, ref, duplicate: undefined });
   }
 
@@ -274,6 +302,9 @@ export class Tasks {
   }
 
   #create(queue: string, signal: AbortSignal): Promise<void> {
+    for (const configured of this.#creationBodies.keys()) {
+      if (!this.#hasQueue(configured)) this.#transport.warnSeldom(`there are settings for queue "${configured}", but no task uses it`);
+    }
     return ensureQueue(this.#transport, queue, this.#creationBodies.get(queue) ?? creationBody({}), signal);
   }
 }

@@ -5,8 +5,12 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Fanfold } from "./client.js";
 import { refuseUnknown } from "./errors.js";
+import { headersOf } from "./headers.js";
 import type { Job } from "./job.js";
-import { recordings, type TaskCall, type Tasks } from "./tasks.js";
+import { contentOf } from "./message.js";
+import { withMiddleware } from "./middleware.js";
+import { readValue } from "./task-arguments.js";
+import { dispatchers, publishOptionsOf, recordings, type TaskCall, type Tasks, type WorkOptions } from "./tasks.js";
 import { Transport } from "./transport.js";
 import { MAX_BATCH, bytesOf, queuePath, type Value } from "./wire.js";
 
@@ -48,6 +52,28 @@ export async function recordTasks(tasks: Tasks, action: () => unknown): Promise<
     recordings.delete(tasks);
   }
   return calls;
+}
+
+const MAX_JOBS = 10_000;
+
+/**
+ * Like `recordTasks`, but then runs the jobs, and those that they enqueue. They pass through the same encoding and middleware
+ * as in a worker, in the order of their enqueues. Delays are ignored, and the first error is thrown instead of retried.
+ */
+export async function runTasks(tasks: Tasks, action: () => unknown, options: Pick<WorkOptions, "middleware"> = {}): Promise<TaskCall[]> {
+  const { middleware, ...rest } = options;
+  refuseUnknown(rest);
+  const run = withMiddleware(dispatchers.get(tasks)!, middleware);
+  return recordTasks(tasks, async () => {
+    await action();
+    for (const [offset, call] of recordings.get(tasks)!.entries()) {
+      if (offset === MAX_JOBS) throw new Error(`${MAX_JOBS} jobs have run, and there are more; does a task always enqueue itself?`);
+      const [, sent] = contentOf({ ...publishOptionsOf(call), data: call.json }, {});
+      const value = Buffer.from(call.json);
+      const { key, id } = call.options;
+      await run(makeJob(readValue(value), { name: `${call.queue}:0:${offset}`, value, key, id, headers: headersOf(new Map(Object.entries(sent)), []) }));
+    }
+  });
 }
 
 const WAIT_MS = 30_000;

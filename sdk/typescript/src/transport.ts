@@ -8,6 +8,7 @@ import { Login, type Credentials } from "./login.js";
 import { classifyRefusals } from "./older-brokers.js";
 import { Request, ResponseTimes, race } from "./requests.js";
 import { backoff, setPatientTimeout } from "./timers.js";
+import { Tokens } from "./tokens.js";
 import { errorOf } from "./wire.js";
 
 /** The id under which the brokers count this process as one worker. It is not random, so that all threads agree on it. */
@@ -22,8 +23,8 @@ export interface Connection extends Credentials {
   tls?: SecureContextOptions & { servername?: string } | undefined;
   /** How many milliseconds a call keeps trying. The default is 30,000. Workers never give up. */
   timeout?: number | undefined;
-  /** Gets failed jobs and outages. The default is the console. */
-  logger?: { warn(message: string): void } | undefined;
+  /** Gets failed jobs and outages. The failures of tasks go to `error`, if it has that method. The default is the console. */
+  logger?: { warn(message: string): void; error?(message: string): void } | undefined;
 }
 
 export interface RequestOptions {
@@ -107,6 +108,8 @@ class Endpoint {
       const options = { method, headers, agent: this.agent, path: this.url.pathname.replace(/\/$/, "") + path };
       this.dropIdle(IDLE_MS); // the agent's own timer is late after the process has stood still
       const request = (secure ? https : http).request(this.url, options);
+      // A request serves many callers. An HTTP tracer adds the trace of one, which the broker would copy to all their jobs.
+      if (!request.headersSent) request.removeHeader("traceparent");
       attempt.sent = request.reusedSocket;
       attempt.abort = () => request.destroy();
       const fail = (cause: NodeJS.ErrnoException) => {
@@ -128,6 +131,7 @@ class Endpoint {
         this.responses++;
         attempt.status = response.statusCode ?? 0;
         attempt.hasVersion = "fanfold-version" in response.headers;
+        attempt.featureLevel = Number(response.headers["fanfold-feature-level"]) || 0;
         response.on("data", (part: Buffer) => {
           parts.push(part);
           attempt.noteProgress();
@@ -180,6 +184,9 @@ export class Transport {
     "fanfold-results": "explicit", // an ack without a result records none
   };
   readonly timeoutMs: number;
+  readonly tokens = new Tokens();
+  /** Of the cluster, as the latest response of a broker has reported it. */
+  featureLevel = 0;
   readonly #nodes: Endpoint[];
   readonly #login: Login;
   readonly #times = new Map<string, ResponseTimes>();
@@ -203,6 +210,11 @@ export class Transport {
 
   warn(message: string): void {
     this.#logger.warn(`fanfold: ${message}`);
+  }
+
+  error(message: string): void {
+    if (typeof this.#logger.error === "function") this.#logger.error(`fanfold: ${message}`);
+    else this.warn(message);
   }
 
   /** Logs a condition that lasts, without filling the log. */
@@ -290,6 +302,7 @@ export class Transport {
         request.status = 0;
         text = await exchange(await this.#login.authorization());
       }
+      if (request.featureLevel > 0 || request.status < 300) this.featureLevel = request.featureLevel; // an error may come from a proxy
       if (request.status < 500) node.departures = 0;
       else this.#leave(node);
       request.finish(this.#read(node, method === "POST" && !options.withoutItems, request, text) as T);

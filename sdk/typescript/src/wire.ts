@@ -4,6 +4,7 @@ import { FanfoldError } from "./errors.js";
 
 /** The most messages, jobs or receipts in one request. */
 export const MAX_BATCH = 100;
+export const TASK_HEADER = "fanfold.task";
 
 export interface Problem {
   code: string;

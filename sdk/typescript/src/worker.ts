@@ -8,6 +8,7 @@ import { ACK, Delivery, NOT_STARTED, Snooze, choosesVerdict, revive, verdictAfte
 import { FIRST_ANSWER_MS, LATE_ACK_WITHIN_MS, Leases, type Lease, type Success } from "./leases.js";
 import type { BatchMiddleware, Middleware } from "./middleware.js";
 import { OPEN_TAKE_MS, Takes } from "./takes.js";
+import { processing } from "./spans.js";
 import { backoff, until } from "./timers.js";
 import type { Transport } from "./transport.js";
 import { MAX_BATCH, chunks, queuePath } from "./wire.js";
@@ -32,6 +33,8 @@ export interface SubscribeOptions<T = unknown> {
   decode?: Decode<T> | undefined;
   /** Functions around the handler. The first one is the outermost. */
   middleware?: readonly Middleware<T>[] | undefined;
+  /** Is called once for each attempt that fails or exceeds the maximum running time, as for an error tracker. */
+  onFailure?: ((job: Job<T>, error: unknown) => unknown) | undefined;
 }
 
 export interface BatchOptions<T = unknown> extends Omit<SubscribeOptions<T>, "middleware"> {
@@ -73,6 +76,7 @@ export class Worker<T> implements Participant {
   readonly #concurrency: number;
   readonly #batchSize: number;
   readonly #decode: Decode<T> | undefined;
+  readonly #onFailure: SubscribeOptions<T>["onFailure"];
   readonly #leases: Leases;
   readonly #takes: Takes;
   /** The jobs of each running handler. */
@@ -102,8 +106,9 @@ export class Worker<T> implements Participant {
     private readonly handler: BatchHandler<T>,
     options: Omit<BatchOptions<T>, "signal" | "middleware">,
   ) {
-    const { group, concurrency = 1, batchSize = MAX_BATCH, grace = MAX_TIMER_MS, decode, ...rest } = options;
+    const { group, concurrency = 1, batchSize = MAX_BATCH, grace = MAX_TIMER_MS, decode, onFailure, ...rest } = options;
     refuseUnknown(rest);
+    if (onFailure !== undefined && typeof onFailure !== "function") throw new TypeError("onFailure must be a function of the job and the error");
     if (typeof decode !== "function" && ![undefined, "json", "text", "bytes"].includes(decode)) {
       throw new TypeError(`decode is ${inspect(decode)}; it must be "json", "text", "bytes" or a function`);
     }
@@ -113,6 +118,7 @@ export class Worker<T> implements Participant {
     this.#batchSize = checkInteger("batchSize", batchSize, 1, MAX_BATCH);
     this.#graceMs = checkInteger("grace", grace, 0, MAX_TIMER_MS);
     this.#decode = decode;
+    this.#onFailure = onFailure;
     this.#group = group ?? topic;
     this.#leases = new Leases(transport, topic, path);
     this.#takes = new Takes(transport, topic, path, this.#leases, (leases) => this.#start(leases));
@@ -464,6 +470,7 @@ export class Worker<T> implements Participant {
         const job = new Delivery(lease.taken, lease, this.#decode);
         if (typeof (job.data as PromiseLike<T> | undefined)?.then === "function") job.data = await job.data;
         jobs.set(job, lease);
+        if (this.#onFailure) lease.onFailure = (error) => void this.#reportFailure(job, error);
       } catch (error) {
         this.#failDecoding(lease, revive(error));
       }
@@ -472,7 +479,8 @@ export class Worker<T> implements Participant {
     let mistake: BadHandler | undefined;
     const startedAt = performance.now();
     try {
-      if (jobs.size > 0) failed = checkFailed(await this.handler([...jobs.keys()]), jobs);
+      const all = [...jobs.keys()];
+      if (jobs.size > 0) failed = checkFailed(await processing(this.topic, all, () => this.handler(all)), jobs);
     } catch (error) {
       if (error instanceof BadHandler) mistake = error;
       failed = new Map([...jobs.keys()].map((job) => [job, error]));
@@ -483,6 +491,14 @@ export class Worker<T> implements Participant {
     this.#calls.delete(leases);
     this.#onFree();
     if (this.#takes.polling) setImmediate(() => this.#leases.flush());
+  }
+
+  async #reportFailure(job: Job<T>, error: unknown): Promise<void> {
+    try {
+      await this.#onFailure?.(job, error);
+    } catch (cause) {
+      this.transport.warn(`onFailure has failed for job ${job.name}: ${textOf(cause)}`);
+    }
   }
 
   #failDecoding(lease: Lease, error: unknown): void {
@@ -519,6 +535,7 @@ export class Worker<T> implements Participant {
     if (!hasFailed && stop.code === "lease_ended" && !lease.ranTooLong) {
       this.transport.warn(`job ${lease.taken.job} is not acknowledged, because its handler has used job.signal and may have returned early`);
     }
+    if (stop.code === "ran_too_long") lease.failure = stop.message;
     this.#leases.answer(lease, verdictAfterStop(stop, error));
   }
 
@@ -526,6 +543,7 @@ export class Worker<T> implements Participant {
     if (!(error instanceof Snooze)) {
       const brief = error !== traced || choosesVerdict(error);
       lease.failure = orElse(() => (brief ? String(error) : traceOf(error)), UNREADABLE);
+      if (choosesVerdict(error) || !this.#stopping) lease.reportFailure(error);
     }
     // A job that itself ends the worker has failed, or it would end one worker after another without a limit.
     const isOrdinary = !choosesVerdict(error) && (this.#stopping || !(error instanceof BadHandler));

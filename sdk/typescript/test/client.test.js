@@ -20,6 +20,17 @@ test("an uncertain publish is repeated only with an id, and stays uncertain if t
   assert.deepEqual(calls.map((call) => "repeat" in call), [false, false, true]);
 });
 
+test("an uncertain publish is repeated with its token", limit, async (t) => {
+  const stored = { ...ok, level: 15 };
+  const answers = [stored, problem(503, "unavailable"), problem(503, "unavailable", { not_stored: true }), stored, stored];
+  const { queue, calls } = await fake(t, () => answers.shift());
+  for (const value of [1, 2, 3]) await queue.publish("q", value);
+  const tokens = calls.map((call) => call.headers["fanfold-retry-token"]);
+  const name = tokens[1].slice(0, -2);
+  assert.deepEqual(tokens, [undefined, `${name}.0`, `${name}.0`, `${name}.0`, `${name}.1`]);
+  assert.deepEqual(calls.map((call) => "repeat" in call), [false, false, true, true, false]);
+});
+
 test("publishes share a request, and a bad one fails alone", limit, async (t) => {
   const { queue, calls } = await fake(t, (call) => (call.messages.some((m) => m.value === "bad") ? problem(400, "invalid") : ok));
   const results = await Promise.allSettled(["a", "bad", "c"].map((text) => queue.publish("q", text)));

@@ -27,6 +27,7 @@ export async function fake(t, ...nodes) {
       Object.defineProperty(call, "headers", { value: request.headers }); // comparisons of calls ignore it
       const body = await answer(call, calls.push(call));
       if (body.brokerVersion) response.setHeader("Fanfold-Version", body.brokerVersion); // as from Fanfold 0.8 on
+      if (body.level) response.setHeader("Fanfold-Feature-Level", body.level);
       return response.writeHead(body.status ?? 200).end(JSON.stringify(body));
     });
     await once(server.listen(0, "127.0.0.1"), "listening");

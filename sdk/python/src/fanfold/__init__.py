@@ -8,6 +8,7 @@ from ._message import Message
 from ._options import JobOptions, Middleware, PublishOptions, QueueOptions, ScheduleOptions, SubscribeOptions
 from ._outbox import publish_tx, publish_tx_async
 from ._publisher import BatchError, Published
+from ._retries import RetryOptions
 from ._schedules import Schedule
 from ._session import Advice, Depth
 from ._tasks import Enqueued, InvalidArguments, NotATask, Task, TaskCall, Tasks, UnknownTask, current_job
@@ -42,6 +43,7 @@ __all__ = [
     "QueueOptions",
     "Reject",
     "RetryAfter",
+    "RetryOptions",
     "Schedule",
     "ScheduleOptions",
     "Snooze",

@@ -13,6 +13,8 @@ def _load(options: argparse.Namespace) -> Work:
     module, _, name = options.application.partition(":")
     loading_application.set(True)
     tasks = getattr(importlib.import_module(module), name, None)
+    if isinstance(tasks, Tasks):
+        tasks._load()
     loading_application.set(False)
     if not isinstance(tasks, Tasks):
         sys.exit(f"{options.application} is not a Tasks object; write MODULE:NAME, such as shop.jobs:tasks")

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from ._annotations import field_hint, function_hint, signature
+from ._unset import restore_unset, unset_fields
 from ._wire import Json
 
 Convert = Callable[[Any], Any]
@@ -226,6 +227,7 @@ class _Compiler:
 
     def __init__(self) -> None:
         self._classes: dict[type, Codec] = {}
+        self.has_models = False  # of Pydantic
 
     def codec(self, hint: Any) -> Codec:
         kind = typing.get_origin(hint) or hint
@@ -251,6 +253,7 @@ class _Compiler:
         if isinstance(kind, type) and issubclass(kind, Enum):
             return Codec(lambda member: _untyped(_expect(kind, member).value), partial(_parse, kind, kind))
         if hasattr(kind, "model_validate_json"):
+            self.has_models = True
             return _pydantic(kind)
         if dataclasses.is_dataclass(kind):
             return self._once(kind, self._dataclass)
@@ -321,17 +324,19 @@ class Arguments:
         self._positional = [one.name for one in parameters if one.kind is one.POSITIONAL_OR_KEYWORD]
         compiler = _Compiler()
         self._codec = compiler.parameters("argument", parameters, lambda one: function_hint(function, one.annotation))
+        self._has_models = compiler.has_models
 
-    def encode(self, args: tuple[object, ...], kwargs: Json) -> Json:
+    def encode(self, args: tuple[object, ...], kwargs: Json) -> tuple[Json, str | None]:
+        """Returns the job's value, and its UNSET_HEADER if it needs one."""
         if len(args) > len(self._positional):
             raise Mismatch(f"expected at most {len(self._positional)} positional arguments, got {len(args)}")
         named = dict(zip(self._positional, args, strict=False))
         if twice := named.keys() & kwargs.keys():
             raise Mismatch(f'argument "{min(twice)}" is given twice')
         encoded: Json = self._codec.encode(named | kwargs)
-        return encoded
+        return encoded, unset_fields(named | kwargs) if self._has_models else None
 
-    def decode(self, value: bytes) -> Json:
+    def decode(self, value: bytes, unset: str | None = None) -> Json:
         try:
             encoded = json.loads(value.decode() or "{}")
         except (ValueError, RecursionError):
@@ -339,4 +344,6 @@ class Arguments:
         if type(encoded) is not dict:
             raise Mismatch("the job's value is not a JSON object")
         decoded: Json = self._codec.decode(encoded)
+        if unset:
+            restore_unset(decoded, unset)
         return decoded

@@ -23,9 +23,11 @@ from ._log import log
 from ._loop_monitor import LoopMonitor
 from ._signals import on_signals, signalled
 from ._supervisor import TICK, UNRESPONSIVE_AFTER, WARN_EVERY, Order, State
+from ._threads import in_thread
 from ._wire import FanfoldError, T, text_of
 from ._worker import HANGS_AFTER, Handover, Worker, hangs, observer
 
+REPORT_WITHIN = 1.0  # how long the on_failure hook may delay the end of a hanging task
 BLOCKED_AFTER = 1.0  # the application's loop counts as blocked if one task has occupied it for this long
 
 
@@ -71,6 +73,7 @@ class WorkerProcess:
         self._workers: list[Worker] = []  # includes those that have ended, whose handlers may still run
         self._monitor = LoopMonitor()
         self._duties: set[asyncio.Future[Any]] = set()  # what must finish, apart from jobs, before this process exits
+        self._hanging: set[Call] = set()  # the calls that were reported as hanging
         self._jobs_done = 0
         self._is_crowded = False  # the parent could not start a replacement now
         self._warn_at = math.inf
@@ -222,6 +225,10 @@ class WorkerProcess:
         healthy = [call for call in calls if not hangs(call) and not (is_hopeless and call in stalled)]
         if is_hopeless:
             self._retire("has an async task that blocks the event loop (use a plain function)")
+        if self._state > State.WORKING:
+            for call in set(filter(hangs, calls)) - self._hanging:
+                self._hanging.add(call)
+                await asyncio.wait([spawn(in_thread(call.report_hang))], timeout=REPORT_WITHIN)
         if healthy and monotonic() > self._warn_at:
             self._warn_at = monotonic() + WARN_EVERY
             names = ", ".join(sorted(call.leases[0].name for call in healthy))

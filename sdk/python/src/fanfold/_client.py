@@ -23,6 +23,7 @@ from ._publisher import Pending, Published
 from ._schedules import Schedule, encode_schedule
 from ._session import Advice, Depth, Session
 from ._signals import on_signals
+from ._spans import sending, trace_headers
 from ._transport import Config, Transport
 from ._wire import MAX_BATCH, Duration, T, seconds
 from ._worker import Worker
@@ -71,6 +72,7 @@ class _Client:
             tls: For https: the authorities to trust, and a certificate to log in with.
             timeout: How long a call keeps trying. Workers never give up.
             traceparent: Returns the caller's W3C trace context, which becomes a header of each published job.
+                OpenTelemetry needs no such function.
             encode: Converts the data of each published job, unless the call has this option too.
         """
         addresses = [urls] if isinstance(urls, str) else list(urls)
@@ -92,13 +94,16 @@ class _Client:
         loop = _background.loop()  # a new one after a fork
         if loop not in self._sessions:
             session = self._sessions.setdefault(loop, Session(self._config))
+            # After a fork, the first enqueue may be the first request, and needs the level for its retry token.
+            session.transport.feature_level = max(one.transport.feature_level for one in self._sessions.values())
             weakref.finalize(self, _release, loop, session.transport)
             weakref.finalize(self, _release, loop, session.waits.transport)
         return self._sessions[loop]
 
     def _encode(self, messages: Iterable[Message], encode: Encode | None = None) -> list[Pending]:
         traceparent = self._traceparent()
-        return [Pending(encode_message(message, traceparent, encode or self._default_encode)) for message in messages]
+        trace = {"traceparent": traceparent} if traceparent else trace_headers()
+        return [Pending(encode_message(message, trace, encode or self._default_encode)) for message in messages]
 
     async def _work_async(
         self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
@@ -129,14 +134,16 @@ class Fanfold(_Client):
 
         After a FanfoldError with the code "uncertain" the job may be stored. After any other it is not.
         """
-        [message] = self._encode([message_of(data, options)])
-        return self._call(self._session.publish(topic, message))
+        with sending(topic, options.get("headers")):
+            [message] = self._encode([message_of(data, options)])
+            return self._call(self._session.publish(topic, message))
 
     def publish_batch(
         self, topic: str, messages: Iterable[Message], *, encode: Encode | None = None
     ) -> list[Published]:
         """Stores any number of jobs. Each can fail alone, and a BatchError then says which ones did."""
-        return self._call(self._session.publish_batch(topic, self._encode(messages, encode)))
+        with sending(topic):
+            return self._call(self._session.publish_batch(topic, self._encode(messages, encode)))
 
     def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
         """Runs a plain or async handler for each job. A return is an ack, and an exception is a nack.
@@ -250,14 +257,16 @@ class AsyncFanfold(_Client):
 
     async def publish(self, topic: str, data: object, **options: Unpack[PublishOptions]) -> Published:
         """See Fanfold.publish. If the call is cancelled, the job may be stored."""
-        [message] = self._encode([message_of(data, options)])
-        return await self._call(self._session.publish(topic, message))
+        with sending(topic, options.get("headers")):
+            [message] = self._encode([message_of(data, options)])
+            return await self._call(self._session.publish(topic, message))
 
     async def publish_batch(
         self, topic: str, messages: Iterable[Message], *, encode: Encode | None = None
     ) -> list[Published]:
         """See Fanfold.publish_batch."""
-        return await self._call(self._session.publish_batch(topic, self._encode(messages, encode)))
+        with sending(topic):
+            return await self._call(self._session.publish_batch(topic, self._encode(messages, encode)))
 
     async def subscribe(self, topic: str, handler: Handler, **options: Unpack[SubscribeOptions]) -> None:
         """See Fanfold.subscribe. Cancelling the call also begins a shutdown."""

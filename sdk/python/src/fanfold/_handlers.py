@@ -17,7 +17,8 @@ from ._job import Job, choice_of, verdict_after_stop, verdict_of
 from ._leases import ACK, Lease, Verdict
 from ._log import log
 from ._middleware import check_middleware, is_async, run_async, run_plain
-from ._options import Decode, Middleware
+from ._options import Decode, Middleware, OnFailure
+from ._spans import processing
 from ._threads import Loop, start_thread
 from ._wire import leaves_of, text_of
 
@@ -40,6 +41,7 @@ class Call:
 
     def __init__(self, leases: list[Lease]) -> None:
         self.leases = leases
+        self.on_failure: OnFailure | None = None  # it is None again once it has been called
         self.since = monotonic()
         self.verdicts: dict[Lease, Verdict] = {}
         self.ordinary_errors: set[Lease] = set()  # these jobs are only interrupted if the worker is shutting down
@@ -92,6 +94,8 @@ class Call:
                 if error is None and stop.code == "lease_ended" and not lease.ran_too_long:
                     log.warning(RETURNED_AFTER_STOP, lease.name)
                 self.verdicts[lease] = verdict_after_stop(stop, error)
+                if stop.code == "ran_too_long":
+                    self._report(lease, stop)
             elif error is not None and (not saw_stop or choice_of(error)):
                 self.fail(lease, error)
             elif saw_stop:  # the handler may have returned or raised before it reached this job
@@ -104,7 +108,26 @@ class Call:
         if not choice_of(error):
             self.ordinary_errors.add(lease)
         if choice_of(error) != "Snooze":
-            lease.failure = (text_of(error), None if choice_of(error) else error)
+            self._report(lease, error)
+
+    def _report(self, lease: Lease, error: BaseException) -> None:
+        """The hook runs in the handler's thread and context, where an error tracker finds the job's breadcrumbs."""
+        lease.failure = (text_of(error), None if choice_of(error) else error)
+        counts = lease.ran_too_long or choice_of(error) or not lease.shutdown
+        job = next((job for job, its in self.jobs.items() if its is lease), None)
+        hook, self.on_failure = self.on_failure, None
+        if hook and counts and job:
+            try:
+                hook(job, error)
+            except Exception:
+                log.exception("on_failure has failed for job %s", lease.name)
+
+    def report_hang(self) -> None:
+        """Reports a handler that may never return. It blocks like the hook, so it needs a thread of its own."""
+        lease = self.leases[0]
+        if lease.ran_too_long and lease.given_up:
+            log.error("job %s of task %r hangs: %s", lease.name, lease.task, lease.given_up)
+            self._report(lease, lease.given_up)
 
     def cancel_if_stopped(self) -> None:
         """Cancels an async handler once, when none of its jobs is left."""
@@ -175,6 +198,7 @@ class Handlers:
         loop: asyncio.AbstractEventLoop | None,
         context: Context,
         ended: Callable[[Call], None],
+        on_failure: OnFailure | None,
     ) -> None:
         if not callable(handler):
             raise TypeError(f"the handler is {handler!r}; it must be a function")
@@ -192,11 +216,13 @@ class Handlers:
         self._context = context
         self._scope = scope_for_jobs()
         self._ended = ended
+        self._on_failure = on_failure
         self._to_loop = Mailbox(loop, self._start_task) if loop and is_async(handler) else None
         self._to_threads: queue.SimpleQueue[Call | None] = queue.SimpleQueue()  # gevent may patch it after the import
         self._threads = 0
 
     def start(self, call: Call, running: int) -> None:
+        call.on_failure = self._on_failure
         if self._to_loop:
             call.needs_loop = True
             self._to_loop.put(call)
@@ -234,7 +260,7 @@ class Handlers:
         try:
             if call.begin(self._decode):
                 argument = self._argument_of(call)
-                with self._scope():
+                with processing(list(call.jobs)), self._scope():
                     result = run_plain(self._middleware, argument, partial(self._invoke_plain, call, argument))
                 call.end(result, self._batches)
         except BaseException as error:
@@ -259,7 +285,7 @@ class Handlers:
         try:
             if call.begin(self._decode):
                 argument = self._argument_of(call)
-                with self._scope():
+                with processing(list(call.jobs)), self._scope():
                     work = run_async(self._middleware, argument, lambda: result_of(self._handler(argument)))
                     result = await _cancellable(call, work)
                 call.end(result, self._batches)

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import math
 import random
 import threading
@@ -19,7 +20,7 @@ from ._log import log
 from ._requests import OpenRequests, Request, race
 from ._results import MAX_REQUEST_BYTES, Result, with_results, without_value
 from ._transport import Transport, backoff
-from ._wire import MAX_BATCH, FanfoldError, Json, duration, errors_of
+from ._wire import MAX_BATCH, TASK_HEADER, FanfoldError, Json, duration, errors_of
 
 # For a job that is made for a test, or is only given back: see broker_too_old.
 USUAL_VISIBILITY_MS = 30_000
@@ -125,6 +126,7 @@ class Lease:
         self.verdict: Verdict | None = None
         # The text and the traceback of the handler's error. They are logged once the verdict is final.
         self.failure: tuple[str, BaseException | None] | None = None
+        self.own_retries: Callable[[Verdict], Verdict] | None = None  # changes a nack that counts as an attempt
         self.stop_reason: FanfoldError | None = None
         self.stopped = Stopped()
         self.stopped_at = math.inf
@@ -140,6 +142,11 @@ class Lease:
 
     def __setstate__(self, state: Json) -> None:
         vars(self).update(state, is_copy=True)
+
+    @property
+    def task(self) -> str | None:
+        names = [header.get("value") for header in self.taken.get("headers") or () if header["key"] == TASK_HEADER]
+        return names[-1] if names else None
 
     @property
     def given_up(self) -> FanfoldError | None:
@@ -175,6 +182,14 @@ class Lease:
             self.stop_reason = reason
             self.stopped_at = monotonic()
             self.stopped.set()
+
+
+def _log_failure(lease: Lease, text: str, trace: BaseException | None, interrupted: bool) -> None:
+    """Error trackers and alerts usually react only to ERROR, so a task's failure has that level."""
+    level = logging.ERROR if lease.task and not interrupted else logging.WARNING
+    subject = f"job {lease.name} of task {lease.task!r:.202}" if lease.task else f"job {lease.name}"
+    outcome = "is interrupted by the shutdown" if interrupted else "has failed"
+    log.log(level, f"%s {outcome} at delivery %d: %s", subject, lease.taken["deliveries"], text, exc_info=trace)
 
 
 def _batches_of(leases: list[Lease]) -> Iterator[list[Lease]]:
@@ -252,12 +267,11 @@ class Leases:
             self._enqueue(self._held_back.popleft()[1])
 
     def _enqueue(self, lease: Lease) -> None:
-        if lease.failure and lease.verdict:
-            text, trace = lease.failure
+        if lease.failure and (verdict := lease.verdict):
+            _log_failure(lease, *lease.failure, bool(verdict.interrupted))
             lease.failure = None
-            outcome = "is interrupted by the shutdown" if lease.verdict.interrupted else "has failed"
-            delivery = lease.taken["deliveries"]
-            log.warning(f"job %s {outcome} at delivery %d: %s", lease.name, delivery, text, exc_info=trace)
+            if lease.own_retries and verdict.action == "nack" and not verdict.interrupted:
+                lease.verdict = lease.own_retries(verdict)
         if lease.lost and lease.verdict is not ACK:
             self.held.discard(lease)
         else:

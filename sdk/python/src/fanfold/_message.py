@@ -114,12 +114,12 @@ def _value_of(data: object, encode: Encode | None) -> tuple[str, Json]:
     return "application/json", {"value": _json_of(data)}
 
 
-def content_of(message: Message, traceparent: str | None, encode: Encode | None) -> tuple[Json, dict[str, str]]:
+def content_of(message: Message, trace: Mapping[str, str], encode: Encode | None) -> tuple[Json, dict[str, str]]:
     """Returns a job's value, and all its headers. `encode` applies unless the message has that option."""
     content_type, value = _value_of(message.data, message.encode or encode)
     _check_text("key", message.key)
     _check_text("id", message.id)
-    headers = {"content-type": content_type, "traceparent": traceparent}
+    headers = {"content-type": content_type, **trace}
     for name, text in (message.headers or {}).items():
         _check_text("the name of a header", name)
         _check_text(f"the {name} header", text)
@@ -131,10 +131,10 @@ def header_list(headers: Mapping[str, str]) -> list[Json]:
     return [{"key": name, "value": text} for name, text in headers.items()]
 
 
-def encode_message(message: Message, traceparent: str | None, encode: Encode | None) -> Encoded:
+def encode_message(message: Message, trace: Mapping[str, str], encode: Encode | None) -> Encoded:
     if not isinstance(message, Message):
         raise TypeError(f"a batch has a {type(message).__name__}; wrap each job in Message(...)")
-    body, headers = content_of(message, traceparent, encode)
+    body, headers = content_of(message, trace, encode)
     if "ce_specversion" in headers:  # a CloudEvent must have an id, which headers that are passed on lack
         headers.setdefault("ce_id", message.id or str(uuid4()))
     body.update(

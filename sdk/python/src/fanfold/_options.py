@@ -9,6 +9,25 @@ from ._wire import Duration
 Decode = Literal["json", "text", "bytes"] | Callable[[bytes], Any]
 Encode = Literal["json"] | Callable[[Any], object]
 Middleware = Callable[[Any, Callable[[], Any]], Any]
+OnFailure = Callable[[Any, BaseException], object]
+
+# What those who come from Celery try first. docs/guides/celery-and-bullmq.md has the whole list.
+CELERY_OPTIONS = {
+    "max_retries": "write max_attempts, which also counts the first attempt",
+    "default_retry_delay": "write backoff",
+    "retry_backoff": "write backoff, in seconds",
+    "retry_backoff_max": "write max_backoff",
+    "autoretry_for": "every exception causes a retry, so raise Reject where you want none",
+    "acks_late": "a job is always acknowledged after its task",
+    "bind": "call current_job() in the task",
+    "time_limit": "set the queue's max_running_time",
+    "soft_time_limit": "set the queue's max_running_time, and check current_job().stopped",
+    "rate_limit": "set the queue's rate",
+    "ignore_result": "results are kept only if the queue has keep_results",
+    "countdown": "write delay",
+    "eta": "write delay, as in delay=eta - datetime.now(timezone.utc)",
+    "expires": "write ttl",
+}
 
 
 class Flag(Protocol):
@@ -133,4 +152,5 @@ def check_options(given: Mapping[str, object], known: type, also: Collection[str
         if name not in known.__annotations__ and name not in also:
             similar = get_close_matches(name, known.__annotations__, n=1)
             hint = f'; did you mean "{similar[0]}"?' if similar else ""
+            hint = f"; {CELERY_OPTIONS[name]}" if name in CELERY_OPTIONS else hint
             raise TypeError(f'there is no option "{name}"{hint}')

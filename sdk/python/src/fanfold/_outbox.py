@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._message import Message, content_of, message_of
 from ._options import PublishOptions
+from ._spans import sending, trace_headers
 from ._wire import Json, bytes_of, not_negative, seconds
 
 if TYPE_CHECKING:
@@ -39,8 +40,8 @@ def publish_tx(
     """
     if _is_async(tx):
         raise TypeError(f"a {type(tx).__name__} is for asyncio; write: await publish_tx_async(...)")
-    row = _Row(table, topic, message_of(data, options))
-    with _explained():
+    with sending(topic, options.get("headers")), _explained():
+        row = _Row(table, topic, message_of(data, options))
         row.insert(_unscoped(tx))
     return row.id
 
@@ -51,9 +52,9 @@ async def publish_tx_async(
     """Like publish_tx, for a connection of asyncpg, and for the async classes of psycopg 3 and SQLAlchemy."""
     if hasattr(tx, "acquire") or not _is_async(tx):
         raise TypeError(f"publish_tx_async needs the async connection of a transaction, not a {type(tx).__name__}")
-    row = _Row(table, topic, message_of(data, options))
     tx = _unscoped(tx)
-    with _explained():
+    with sending(topic, options.get("headers")), _explained():
+        row = _Row(table, topic, message_of(data, options))
         if hasattr(tx, "run_sync"):  # SQLAlchemy
             await tx.run_sync(row.insert)
         elif hasattr(tx, "fetchval"):  # asyncpg
@@ -116,7 +117,7 @@ class _Row:
         priority = message.priority or 0
         if type(priority) is not int or not 0 <= priority <= 255:
             raise ValueError(f"priority is {priority!r}; it must be a whole number from 0 to 255")
-        fields, headers = content_of(message, None, None)
+        fields, headers = content_of(message, trace_headers(), None)
         event_id = headers.pop("ce_id", None)
         given = [message.id, headers.pop("fanfold.id", None), event_id, str(uuid.uuid4())]
         self.id = _string("id", next(one for one in given if one is not None))

@@ -3,18 +3,21 @@
 import asyncio
 from collections import OrderedDict
 from dataclasses import dataclass, field
+from functools import partial
 from urllib.parse import quote
 
 from ._background import spawn
 from ._clock import monotonic
 from ._message import Encoded
 from ._requests import Request, race
+from ._tokens import TOKEN_LEVEL, Token
 from ._transport import LAST_RESPONSE, Transport, backoff
 from ._wire import MAX_BATCH, FanfoldError, Json, broker_too_old, duration, error_of, errors_of
 
 MAX_BYTES = 1_000_000  # of a request with several messages; nginx accepts 1 MiB by default
 MAX_REQUESTS = 64  # enough for all the requests that a frozen node can hold until they time out
 NO_KEY = repr(None)
+OF_ONE_MESSAGE = ("invalid", "too_large", "queue_full")  # these refusals of several messages may be due to only one
 
 
 @dataclass(frozen=True)
@@ -55,6 +58,8 @@ class Pending:
         self.request: Request | None = None  # its open request
         self.doubt: FanfoldError | None = None  # why an earlier attempt may have stored it
         self.alone = False  # it shared a request that was refused as a whole
+        self.token: Token | None = None  # of its request, which is repeated as a whole while it is in doubt
+        self.stored = False
 
 
 def _outcome(response: Json | FanfoldError, count: int) -> list[Json] | FanfoldError:
@@ -71,6 +76,9 @@ class Outbox:
 
     There is one request at a time, so they keep their order, and those that come meanwhile share the next one.
     A late request holds up only the later messages with one of its keys.
+
+    A request whose outcome is uncertain is repeated with its retry token. Older brokers have no tokens, so there
+    only the messages with an id are repeated.
     """
 
     def __init__(self, transport: Transport, topic: str) -> None:
@@ -108,6 +116,11 @@ class Outbox:
             batch = self._next_batch() if self._requests < MAX_REQUESTS else []
             if batch:
                 self._requests += 1
+                # The first attempt must be known to honour the token, so an earlier response decides.
+                has_token = self._transport.feature_level >= TOKEN_LEVEL and not batch[0].doubt
+                token = self._transport.tokens.take() if has_token else None
+                for message in batch:
+                    message.token = token
                 request = self._start(batch, repeat=bool(batch[0].doubt))
                 for message in batch:
                     message.request = request
@@ -123,6 +136,7 @@ class Outbox:
     async def _follow(self, batch: list[Pending], request: Request, proceed: asyncio.Event) -> None:
         """Sets `proceed` when the request has ended or is late."""
         keys = {message.key for message in batch}
+        token = batch[0].token
         if not await request.in_time():
             self._release({NO_KEY}, request)
             proceed.set()
@@ -130,6 +144,9 @@ class Outbox:
             await request.response()
             copies.cancel()
         self._record(batch, _outcome(request.result.result(), len(batch)))
+        if token:
+            await self._repeat(batch, token, request, proceed)
+            self._transport.tokens.release(token)
         if keys & self._failing:
             self._failures += 1
             await backoff(self._failures)
@@ -140,6 +157,20 @@ class Outbox:
         self._release(keys, request)
         proceed.set()
 
+    async def _repeat(self, batch: list[Pending], token: Token, original: Request, proceed: asyncio.Event) -> None:
+        """Repeats all messages that are in doubt, even if their callers have left, because the broker counts them."""
+        failures = 0
+        while True:
+            doubtful = [message for message in batch if message.token is token]
+            waiting = {message.key for message in doubtful if message in self.pending}
+            if not waiting:
+                return
+            self._release({message.key for message in batch} - waiting | {NO_KEY}, original)
+            proceed.set()
+            await backoff(failures)
+            failures += 1
+            self._record(doubtful, _outcome(await race(partial(self._start, doubtful, repeat=True)), len(doubtful)))
+
     def _release(self, keys: set[str], request: Request) -> None:
         for key in keys:
             if self._busy.get(key) is request:
@@ -147,7 +178,7 @@ class Outbox:
         self._changed.set()
 
     async def _send_copies(self, batch: list[Pending], original: Request) -> None:
-        """Repeats the messages of a late request that have ids. Only the original can make a message fail."""
+        """Repeats the messages of a late request, if that is safe. Only the original can make a message fail."""
         failures = 0
         while messages := self._repeatable(batch):
             errors = await self._send_copy(messages)
@@ -162,6 +193,9 @@ class Outbox:
 
     def _repeatable(self, batch: list[Pending]) -> list[Pending]:
         """A copy must not overtake an earlier message that has the same key and no id."""
+        if batch[0].token:
+            is_awaited = any(message in self.pending and not message.overdue for message in batch)
+            return [message for message in batch if is_awaited and not message.stored]
         messages = []
         blocked = set()
         for message in batch:
@@ -196,7 +230,7 @@ class Outbox:
         batch: list[Pending] = []
         size = 0
         for message in self.pending:
-            if message.request or message.key in self._busy:
+            if message.request or message.token or message.key in self._busy:
                 continue
             if batch and (batch[0].key in self._failing) != (message.key in self._failing):
                 continue
@@ -208,23 +242,31 @@ class Outbox:
         return batch
 
     def _start(self, batch: list[Pending], repeat: bool) -> Request:
-        # The broker refuses a repeat unless all queues of the topic would still find the duplicate.
+        # Without a token, the broker refuses a repeat unless all queues of the topic would still find the duplicate.
         query = f"?repeat={duration('repeat', monotonic() - batch[0].since)}" if repeat else ""
         body = '{"messages":[' + ",".join(message.json for message in batch) + "]}"
-        return self._transport.start("POST", self._path + query, body, repeatable=repeat)
+        headers = batch[0].token.header() if batch[0].token else None
+        return self._transport.start("POST", self._path + query, body, headers=headers, repeatable=repeat)
 
     def _record(self, batch: list[Pending], outcome: list[Json] | FanfoldError) -> None:
         self._failing.difference_update(message.key for message in batch)
         for i, message in enumerate(batch):
             message.request = None
+            error = outcome if isinstance(outcome, FanfoldError) else errors_of([outcome[i]])[0]
+            # With a token, the messages of a partition are refused together.
+            is_shared = len(batch) > 1 and (message.token or isinstance(outcome, FanfoldError))
+            if error and error.code == "uncertain":
+                message.doubt = error
             if message not in self.pending:
-                continue
-            if not isinstance(outcome, FanfoldError):
-                self._answered(message, outcome[i])
-            elif len(batch) > 1 and not message.overdue and outcome.code in ("invalid", "too_large"):
+                message.stored |= not error
+            elif error and is_shared and not message.overdue and error.code in OF_ONE_MESSAGE:
                 message.alone = True
-            else:
+            elif isinstance(outcome, FanfoldError):
                 self._failed(message, outcome)
+            else:
+                self._answered(message, outcome[i])
+            if message.stored or not message.doubt:
+                message.token = None
 
     def _answered(self, message: Pending, result: Json) -> None:
         if "warning" in result:
@@ -235,16 +277,15 @@ class Outbox:
             text = f"publish to {self._topic}: the job may be stored, but {broker_too_old()}"
             self._finish(message, FanfoldError("uncertain", text))
         else:
+            message.stored = True
             duplicate = result.get("duplicate", False)
             ref = f"{result['job']}:{result['identity']}" if result.get("identity") else result["job"]
             self._finish(message, Published(result["job"], None if duplicate and message.doubt else duplicate, ref))
 
     def _failed(self, message: Pending, error: FanfoldError) -> None:
-        if error.code == "uncertain":
-            message.doubt = error
         if error.temporary:
             self._failing.add(message.key)
-        if not error.temporary or message.overdue or (message.doubt and not message.has_id):
+        if not error.temporary or message.overdue or (message.doubt and not (message.has_id or message.token)):
             self._give_up(message, error)
             return
         self._last_error = error

@@ -42,7 +42,7 @@ def encode_schedule(topic: str, data: object, options: ScheduleOptions, encode: 
     """The job gets no trace context, which would change the schedule each time it is declared."""
     check_options(options, ScheduleOptions)
     message = Message(data, key=options.get("key"), headers=options.get("headers"), encode=options.get("encode"))
-    value, headers = content_of(message, None, encode)
+    value, headers = content_of(message, {}, encode)
     body = {name: options.get(name) for name in ("cron", "zone", "missed", "max_missed", "overlap")}
     for name in ("cron", "zone", "missed", "overlap"):
         if not isinstance(body[name], str | None):

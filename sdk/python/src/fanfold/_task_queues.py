@@ -2,8 +2,9 @@
 
 import asyncio
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future
+from contextlib import suppress
 
 from . import _background
 from ._background import WAKE_EVERY, spawn, submit
@@ -11,11 +12,11 @@ from ._client import Handler, _Client
 from ._clock import monotonic
 from ._declare import body_of
 from ._log import log
-from ._options import QueueOptions, SubscribeOptions
+from ._options import OnFailure, QueueOptions, SubscribeOptions
 from ._signals import on_signals, signalled
 from ._transport import Transport, backoff
 from ._wire import FanfoldError, Json, queue_path
-from ._worker import runs_tasks
+from ._worker import failure_hook, runs_tasks
 
 RETRIES: QueueOptions = {"max_deliveries": 17, "backoff": 10, "max_backoff": 3600}  # about eight hours
 SHORT_RETRIES = 600  # seconds; a rolling deploy can take this long
@@ -29,7 +30,7 @@ def _creation_body(settings: QueueOptions) -> Json:
     return body_of(settings if "retry_for" in settings else RETRIES | settings) | KEEP_DELETED
 
 
-async def _create_if_missing(transport: Transport, queue: str, body: Json) -> None:
+async def _create_if_missing(transport: Transport, queue: str, body: Json) -> Json:
     path = queue_path(queue, None)
     try:
         made = await transport.call("PUT", path, json.dumps(body | KEEP_EXISTING))
@@ -39,6 +40,24 @@ async def _create_if_missing(transport: Transport, queue: str, body: Json) -> No
         made = await _create_in_steps(transport, path, body)
     for note in made.get("notes", ()):
         log.warning('queue "%s": %s', queue, note)
+    return made
+
+
+async def _create_with_optional(transport: Transport, queue: str, body: Json, optional: Json) -> None:
+    """Leaves the `optional` settings out if the cluster refuses them. They do not apply to an existing queue."""
+    if optional.keys() <= body.keys():
+        await _create_if_missing(transport, queue, body)
+        return
+    with suppress(FanfoldError):  # the creation meets the same error, unless it is temporary
+        found = await transport.call("PUT", f"{queue_path(queue, None)}&dry_run=true", json.dumps(KEEP_DELETED))
+        optional = {} if found["existed"] else optional
+    try:
+        await _create_if_missing(transport, queue, optional | body)
+    except FanfoldError as refusal:
+        if refusal.temporary or not optional:
+            raise
+        if not (await _create_if_missing(transport, queue, body))["existed"]:
+            log.warning('queue "%s" was created without %s: %s', queue, " and ".join(optional), refusal)
 
 
 async def _create_in_steps(transport: Transport, path: str, body: Json) -> Json:
@@ -53,13 +72,13 @@ async def _create_in_steps(transport: Transport, path: str, body: Json) -> Json:
     return made
 
 
-async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError | None:
+async def _create(transport: Transport, queue: str, body: Json, optional: Json) -> FanfoldError | None:
     """Returns the error instead of raising it, because every caller may have stopped waiting."""
     deadline = monotonic() + transport.config.timeout
     failures = 0
     while True:
         try:
-            await _create_if_missing(transport, queue, body)
+            await _create_with_optional(transport, queue, body, optional)
             return None
         except FanfoldError as error:
             if error.code == "denied":  # the producer or worker role; a publish or take reports a missing queue
@@ -78,8 +97,11 @@ async def _create(transport: Transport, queue: str, body: Json) -> FanfoldError 
         failures += 1
 
 
-async def _check_retries(transport: Transport, queue: str) -> int | None:
-    """Warns of short retries. Returns the queue's delivery limit, or None if the broker does not report it."""
+async def _check_retries(transport: Transport, queue: str, attempts: Mapping[str, int]) -> int | None:
+    """Warns of short retries. Returns the queue's delivery limit, or None if the broker does not report it.
+
+    `attempts` has the limits of the tasks that have one.
+    """
     try:
         found = await transport.call("PUT", f"{queue_path(queue, None)}&dry_run=true", json.dumps(KEEP_EXISTING))
     except FanfoldError as error:
@@ -97,15 +119,25 @@ async def _check_retries(transport: Transport, queue: str) -> int | None:
             lasts,
             queue,
         )
+    for task, most in attempts.items():
+        if 0 < limit < most:
+            log.warning('task "%s" allows %d attempts, but queue "%s" allows only %d', task, most, queue, limit)
     return limit
 
 
 class TaskQueues:
     """The queues of one Tasks object or Django backend."""
 
-    def __init__(self, client: _Client, settings: Mapping[str, QueueOptions], common: QueueOptions) -> None:
-        """A new queue gets the `common` settings, and its entry of `settings`."""
+    def __init__(
+        self,
+        client: _Client,
+        settings: Mapping[str, QueueOptions],
+        common: QueueOptions,
+        optional: QueueOptions | None = None,
+    ) -> None:
+        """A new queue gets its entry of `settings`, the `common` ones, and the `optional` ones if it can have them."""
         self._client = client
+        self._optional = body_of(optional or {})
         self._common = _creation_body(common)
         self._bodies = {queue: _creation_body(common | own) for queue, own in settings.items()}
         self._ensured: set[str] = set()
@@ -132,7 +164,7 @@ class TaskQueues:
         transport = self._client._session.transport
         creation = self._creations.get((transport, queue))
         if creation is None or creation.done():
-            creation = spawn(_create(transport, queue, self._bodies.get(queue, self._common)))
+            creation = spawn(_create(transport, queue, self._bodies.get(queue, self._common), self._optional))
             self._creations[transport, queue] = creation
         await asyncio.wait([creation], timeout=transport.config.timeout + _background.OVERTIME / 2)
         if not creation.done():
@@ -141,10 +173,25 @@ class TaskQueues:
             raise error
         self._ensured.add(queue)
 
-    async def work(self, handlers: Mapping[str, Handler], options: SubscribeOptions) -> None:
-        """Subscribes to each queue. If one subscription fails, the others shut down."""
+    async def work(
+        self,
+        handlers: Mapping[str, Handler],
+        options: SubscribeOptions,
+        on_failure: OnFailure | None,
+        attempts: Callable[[str], Mapping[str, int]],
+    ) -> None:
+        """Subscribes to each queue. If one subscription fails, the others shut down.
+
+        `attempts` returns the limits of those of a queue's tasks that have one.
+        """
+
+        async def subscribe(queue: str) -> BaseException | None:
+            runs_tasks.set(True)
+            failure_hook.set(on_failure)
+            return await self._subscribe(queue, handlers[queue], options, attempts(queue))
+
         with on_signals(wanted=options.get("stop") is None):
-            subscriptions = [spawn(self._subscribe(queue, handler, options)) for queue, handler in handlers.items()]
+            subscriptions = [spawn(subscribe(queue)) for queue in handlers]
             try:
                 for subscription in asyncio.as_completed(subscriptions):
                     if error := await subscription:
@@ -154,12 +201,13 @@ class TaskQueues:
                     running.cancel()
                 await asyncio.gather(*subscriptions, return_exceptions=True)
 
-    async def _subscribe(self, queue: str, handler: Handler, options: SubscribeOptions) -> BaseException | None:
+    async def _subscribe(
+        self, queue: str, handler: Handler, options: SubscribeOptions, attempts: Mapping[str, int]
+    ) -> BaseException | None:
         """Returns the error, because a SystemExit in an asyncio task would cut off the other queues' jobs."""
-        runs_tasks.set(True)
         try:
             if await self._wait_for_queue(queue, options):
-                self._limits[queue] = submit(_check_retries(self._client._session.transport, queue))
+                self._limits[queue] = submit(_check_retries(self._client._session.transport, queue, attempts))
                 try:
                     await self._client._work_async(queue, handler, None, options)
                 finally:

@@ -8,10 +8,10 @@ import json
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 from copy import copy
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from functools import cache, partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
@@ -21,12 +21,13 @@ from ._client import AsyncFanfold, Fanfold, Handler
 from ._endings import value_of
 from ._handlers import result_of
 from ._history import job_info_of, task_of
-from ._job import Job
+from ._job import Job, Reject
 from ._message import Message
 from ._middleware import is_async
 from ._options import (
     JobOptions,
     Middleware,
+    OnFailure,
     PublishOptions,
     QueueOptions,
     ScheduleOptions,
@@ -38,11 +39,14 @@ from ._options import (
 from ._outbox import DEFAULT_TABLE, TOPIC, publish_tx, publish_tx_async
 from ._publisher import BatchError, Pending, Published
 from ._results import encode_result
+from ._retries import Retries, RetryOptions
 from ._schedules import Schedule, encode_schedule
 from ._signals import on_signals
+from ._spans import sending
 from ._task_queues import TaskQueues
+from ._unset import UNSET_HEADER
 from ._waits import split_ref
-from ._wire import Duration, FanfoldError, Json
+from ._wire import TASK_HEADER, Duration, FanfoldError, Json
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -51,9 +55,15 @@ P = ParamSpec("P")
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 
-TASK_HEADER = "fanfold.task"
 TASK_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}")
 RECORDED = "recorded"  # the identity of the jobs that testing.record_tasks collects
+CELERY_METHODS = {
+    "delay": "write enqueue(...)",
+    "apply_async": "write using(...).enqueue(...)",
+    "s": "write prepare(...) for a batch or a schedule; there are no chains",
+    "retry": "raise an exception, or RetryAfter(delay)",
+    "request": "call current_job()",
+}
 
 running_job: ContextVar[Job[Any]] = ContextVar("fanfold_job")
 loading_application = ContextVar("fanfold_loading", default=False)  # the worker command is importing it
@@ -100,6 +110,18 @@ def task_name_of(job: Job[Any]) -> str:
     return name
 
 
+def begin_attempt(job: Job[Any], retries: Retries) -> None:
+    """Applies a task's own retries to a job that is about to run."""
+    if retries.is_last(job.attempt - 1):  # the last attempt has crashed or hung, so no worker could reject the job
+        raise Reject(f"the task's max_attempts is {retries.max_attempts}, and the last attempt reported no result")
+    job._lease.own_retries = partial(retries.apply, job.attempt)
+
+
+def check_on_failure(on_failure: object) -> None:
+    if on_failure is not None and (not callable(on_failure) or is_async(on_failure)):
+        raise TypeError("on_failure must be a plain function of the job and the exception")
+
+
 @dataclass(frozen=True)
 class TaskCall(Generic[R_co]):
     """A task with checked arguments, for a batch or a schedule."""
@@ -109,9 +131,12 @@ class TaskCall(Generic[R_co]):
     arguments: Json
     """As JSON values."""
     options: JobOptions
+    _unset: str | None = field(default=None, repr=False, compare=False)
 
     def _publish_options(self) -> PublishOptions:
         headers = {**(self.options.get("headers") or {}), TASK_HEADER: self.task}
+        if self._unset:
+            headers[UNSET_HEADER] = self._unset
         return {**self.options, "headers": headers, "encode": "json"}
 
 
@@ -201,13 +226,15 @@ def _arguments_of(name: str, function: Callable[..., object]) -> Arguments:
 class Task(Generic[P, R]):
     """A function that can be enqueued. Calling it runs the function directly, without a broker."""
 
-    def __init__(self, tasks: Tasks, function: Callable[P, R], name: str, queue: str, remote: bool) -> None:
+    def __init__(self, tasks: Tasks, function: Callable[P, R], name: str, queue: str, retries: Retries | None) -> None:
+        """A task without `retries` is implemented by another program."""
         update_wrapper(self, function)
         self.name = name
         self.queue = queue
         self._tasks = tasks
         self._function = function
-        self._remote = remote
+        self._remote = retries is None
+        self._retries = retries or Retries({})
         self._options: JobOptions = {}
         self._arguments = cache(partial(_arguments_of, name, function))
         self._returns = cache(partial(return_codec, function))
@@ -222,19 +249,32 @@ class Task(Generic[P, R]):
     def __repr__(self) -> str:
         return f"<Task {self.name}, queue {self.queue}>"
 
-    def using(self, **options: Unpack[JobOptions]) -> Task[P, R]:
-        """Returns a copy of the task whose jobs have these options."""
+    if not TYPE_CHECKING:  # a type checker would accept any attribute
+
+        def __getattr__(self, name):
+            hint = f"; {CELERY_METHODS[name]}" if name in CELERY_METHODS else ""
+            raise AttributeError(f'a task has no attribute "{name}"{hint}')
+
+    def using(self, *, queue: str | None = None, **options: Unpack[JobOptions]) -> Task[P, R]:
+        """Returns a copy of the task whose jobs have these options.
+
+        `queue` must be the queue of some task, or one of the `extra_queues`, so that a worker takes its jobs.
+        """
         check_options(options, JobOptions)
         changed = copy(self)
+        changed.queue = self.queue if queue is None else queue
         changed._options = self._options | options
         return changed
 
     def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskCall[R]:
         """Checks and encodes the arguments, for Tasks.enqueue_batch or Tasks.declare_schedule."""
+        if not self._tasks._has_queue(self.name, self.queue):
+            raise ValueError(f'no task uses queue "{self.queue}"; to send jobs there, add it to extra_queues of Tasks')
         try:
-            return TaskCall(self.name, self.queue, self._arguments().encode(args, kwargs), self._options.copy())
+            arguments, unset = self._arguments().encode(args, kwargs)
         except Mismatch as error:
             raise InvalidArguments(self.name, str(error)) from None
+        return TaskCall(self.name, self.queue, arguments, self._options.copy(), unset)
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Enqueued[R]:
         """Stores a job that runs the task. It raises InvalidArguments, or the errors of Fanfold.publish."""
@@ -264,9 +304,10 @@ class Task(Generic[P, R]):
     def from_ref(self, ref: str) -> Enqueued[R]:
         """Rebuilds a handle from its `ref`, without a request. The handle's `id` and `duplicate` are None."""
         name, _ = split_ref(ref)
-        if not re.fullmatch(rf"{re.escape(self.queue)}:[0-9]+:[0-9]+", name):
+        queue = name.partition(":")[0]
+        if not re.fullmatch(r"[^:]+:[0-9]+:[0-9]+", name) or not self._tasks._has_queue(self.name, queue):
             raise FanfoldError("not_found", f'{ref[:300]!r} is not the ref of a job in queue "{self.queue}"')
-        handle: Enqueued[R] = Enqueued(task=self.name, queue=self.queue, name=name, id=None, duplicate=None, ref=ref)
+        handle: Enqueued[R] = Enqueued(task=self.name, queue=queue, name=name, id=None, duplicate=None, ref=ref)
         return handle._bind(self._tasks)
 
     def _keep_result(self, job: Job[bytes], returned: object) -> object:
@@ -292,6 +333,8 @@ class Tasks:
         queues: Mapping[str, QueueOptions] | None = None,
         middleware: Sequence[Middleware] = (),
         outbox_table: str = DEFAULT_TABLE,
+        extra_queues: Iterable[str] = (),
+        on_failure: OnFailure | None = None,
     ) -> None:
         """Both kinds of client support both the plain and the async methods.
 
@@ -299,11 +342,18 @@ class Tasks:
             queues: Settings by queue name. They apply only when a missing queue is created.
             middleware: Plain functions `f(job, call_next)` around every task, including async tasks.
             outbox_table: The table for enqueue_tx.
+            extra_queues: Queues that are no task's default, for `using(queue=...)`. Workers take their jobs too.
+            on_failure: A plain function `f(job, exception)`, which a worker calls for each attempt that fails.
         """
         if isinstance(client, str | list):
             raise TypeError("the first argument must be a client, such as Fanfold(url)")
         if not all(callable(layer) and not is_async(layer) for layer in middleware):
             raise TypeError("the middleware of tasks must be plain functions, even for async tasks")
+        if isinstance(extra_queues, str):
+            raise TypeError(f"extra_queues is a list of names, such as [{extra_queues!r}]")
+        check_on_failure(on_failure)
+        self._extra_queues = {_check_queue(queue, "extra_queues") for queue in extra_queues}
+        self._on_failure = on_failure
         self._client = client
         self._queues = TaskQueues(client, queues or {}, {})
         self._configured = set(queues or ())
@@ -312,13 +362,16 @@ class Tasks:
         self._tasks: dict[str, Task[..., Any]] = {}
         self._recorded: list[TaskCall[Any]] | None = None  # see testing.record_tasks
 
-    def task(self, *, queue: str, name: str | None = None) -> Callable[[Callable[P, R]], Task[P, R]]:
+    def task(
+        self, *, queue: str, name: str | None = None, **retries: Unpack[RetryOptions]
+    ) -> Callable[[Callable[P, R]], Task[P, R]]:
         """Makes a plain or async function a task. The default name is the function's, without its module."""
-        return lambda function: self._define(function, name, queue, remote=False)
+        own_retries = Retries(retries)
+        return lambda function: self._define(function, name, queue, own_retries)
 
     def remote(self, *, queue: str, name: str | None = None) -> Callable[[Callable[P, R]], Task[P, R]]:
         """Declares a task that another program runs. Only the function's signature is used."""
-        return lambda function: self._define(function, name, queue, remote=True)
+        return lambda function: self._define(function, name, queue, None)
 
     def enqueue_batch(self, calls: Iterable[TaskCall[R]]) -> list[Enqueued[R]]:
         """Stores the jobs of any tasks. Each can fail alone, and a BatchError then says which ones did."""
@@ -356,25 +409,30 @@ class Tasks:
             raise TypeError(f"queues is a list of names, such as [{queues!r}]")
         check_options(options, WorkOptions)
         subscription: SubscribeOptions = {**options, "group": None, "decode": "bytes", "middleware": self._middleware}
-        await self._queues.work(self._handlers(queues), subscription)
+        await self._queues.work(self._handlers(queues), subscription, self._on_failure, self._attempt_limits)
 
-    def _define(self, function: Callable[P, R], name: str | None, queue: str, remote: bool) -> Task[P, R]:
+    def _attempt_limits(self, queue: str) -> dict[str, int]:
+        tasks = [task for task in self._tasks.values() if task.queue == queue or queue in self._extra_queues]
+        return {task.name: task._retries.max_attempts for task in tasks if task._retries.max_attempts}
+
+    def _has_queue(self, task: str, queue: str) -> bool:
+        is_usual = queue == self._tasks[task].queue
+        return is_usual or queue in self._extra_queues or any(other.queue == queue for other in self._tasks.values())
+
+    def _define(self, function: Callable[P, R], name: str | None, queue: str, retries: Retries | None) -> Task[P, R]:
         name = function.__name__ if name is None else name
         if not TASK_NAME.fullmatch(name):
             raise ValueError(f"the task name {name!r} is not valid; pass a name that matches {TASK_NAME.pattern}")
-        if not TOPIC.fullmatch(queue):
-            raise ValueError(f'task "{name}": {queue!r} is not a valid queue name')
+        _check_queue(queue, f'task "{name}"')
         if name in self._tasks:
             raise ValueError(f'task "{name}" is already defined in {self._tasks[name].__module__}; pass another name')
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f'task "{name}" contains a yield, so calling it would not run it')
-        task = Task(self, function, name, queue, remote)
+        task = Task(self, function, name, queue, retries)
         self._tasks[name] = task
         return task
 
     def _encode(self, calls: list[TaskCall[R]]) -> list[Pending]:
-        for call in calls:
-            _check_prepared(call)
         return self._client._encode(Message(call.arguments, **call._publish_options()) for call in calls)
 
     def _stored(self, call: TaskCall[R], job: Published) -> Enqueued[R]:
@@ -390,18 +448,20 @@ class Tasks:
         return self._stored(call, Published(name, False, f"{name}:{RECORDED}"))
 
     def _enqueue(self, calls: list[TaskCall[R]], batch: bool) -> list[Enqueued[R]]:
-        messages = self._encode(calls)
-        if self._recorded is not None:
-            return [self._record(call, self._recorded) for call in calls]
-        self._queues.ensure(call.queue for call in calls)
-        return _background.call(self._publish(calls, messages, batch), self._client._config.timeout)
+        with _sending(calls):
+            messages = self._encode(calls)
+            if self._recorded is not None:
+                return [self._record(call, self._recorded) for call in calls]
+            self._queues.ensure(call.queue for call in calls)
+            return _background.call(self._publish(calls, messages, batch), self._client._config.timeout)
 
     async def _enqueue_async(self, calls: list[TaskCall[R]], batch: bool) -> list[Enqueued[R]]:
         if self._recorded is not None:
             return self._enqueue(calls, batch)
-        messages = self._encode(calls)
-        await self._queues.ensure_async(call.queue for call in calls)
-        return await _background.call_async(self._publish(calls, messages, batch), self._client._config.timeout)
+        with _sending(calls):
+            messages = self._encode(calls)
+            await self._queues.ensure_async(call.queue for call in calls)
+            return await _background.call_async(self._publish(calls, messages, batch), self._client._config.timeout)
 
     async def _publish(self, calls: list[TaskCall[R]], messages: list[Pending], batch: bool) -> list[Enqueued[R]]:
         session = self._client._session
@@ -433,14 +493,15 @@ class Tasks:
 
     def _handlers(self, queues: Sequence[str] | None) -> dict[str, Handler]:
         """Checks the definitions, and returns a handler for each queue to work on."""
+        self._load()
         local = [task for task in self._tasks.values() if not task._remote]
         if not local:
             raise ValueError("there are no tasks to run; import the modules that define them")
         for task in local:
             task._arguments()
-        if unused := self._configured - {task.queue for task in self._tasks.values()}:
+        if unused := self._configured - {task.queue for task in self._tasks.values()} - self._extra_queues:
             raise ValueError(f'there are settings for queue "{min(unused)}", but no task uses it')
-        known = {task.queue for task in local}
+        known = {task.queue for task in local} | self._extra_queues
         if unknown := set(queues or ()) - known:
             raise ValueError(f'no task uses queue "{min(unknown)}"; choose from {sorted(known)}')
         # The plain handler runs async tasks too, but occupies a thread for each job.
@@ -452,17 +513,37 @@ class Tasks:
         task = self._tasks.get(name)
         if task is None or task._remote:
             raise UnknownTask(name)
+        begin_attempt(job, task._retries)
         try:
-            arguments = task._arguments().decode(job.value)
+            arguments = task._arguments().decode(job.value, job.headers.get(UNSET_HEADER))
         except Mismatch as error:
             raise InvalidArguments(name, str(error)) from None
         running_job.set(job)  # each job has its own context, so there is nothing to reset
-        returned = task._function(**arguments)
+        returned = self._call(task._function, arguments)
         return task._keep_result(job, returned) if job._lease.result else returned
+
+    def _call(self, function: Callable[..., object], arguments: Json) -> object:
+        return function(**arguments)
+
+    def _load(self) -> None:
+        """Is called before a worker looks at the tasks, so that a framework can define them."""
 
     async def _run_async(self, job: Job[bytes]) -> object:
         result = self._run(job)
         return await result if inspect.isawaitable(result) else result  # a plain task may have been defined later
+
+
+def _check_queue(queue: str, where: str) -> str:
+    if not TOPIC.fullmatch(queue):
+        raise ValueError(f"{where}: {queue!r} is not a valid queue name")
+    return queue
+
+
+def _sending(calls: list[TaskCall[R]]) -> AbstractContextManager[None]:
+    for call in calls:
+        _check_prepared(call)
+    queues = ",".join(sorted({call.queue for call in calls}))
+    return sending(queues, {TASK_HEADER: calls[0].task} if len(calls) == 1 else None)
 
 
 def _check_prepared(call: object) -> None:

@@ -11,6 +11,7 @@ import secrets
 import ssl
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
+from contextvars import Context
 from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
@@ -24,6 +25,7 @@ from ._log import log
 from ._login import Login
 from ._older_brokers import classify_refusals
 from ._requests import MIN_LATE, Request, ResponseTimes, race
+from ._tokens import Tokens
 from ._wire import FanfoldError, Json, error_of, text_of
 
 LAST_RESPONSE = 0.25  # how long a call waits beyond its timeout for a request that is already open
@@ -176,6 +178,8 @@ class Transport:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.closed = False
+        self.feature_level = 0  # of the cluster, as the latest response of a broker has reported it
+        self.tokens = Tokens()
         self._nodes = [_Node(url.rstrip("/")) for url in config.urls]
         self._current = self._nodes[0]
         self._login = Login(config.user, config.password, config.password_file, config.token, config.timeout)
@@ -227,7 +231,8 @@ class Transport:
             if 0 < request.status < 500 and elapsed >= wait:
                 times.add(elapsed - extra)
 
-        request.task = spawn(attempt())
+        # A request serves many callers. In the context of one, an HTTP tracer would put its trace on all their jobs.
+        request.task = Context().run(spawn, attempt())
         if deadline is not None:
             timer = asyncio.get_running_loop().call_later(deadline - started_at, request.cancel)
             request.result.add_done_callback(lambda _: timer.cancel())
@@ -327,6 +332,9 @@ class Transport:
         ) as response:
             request.status = response.status
             node.responses += 1
+            level = response.headers.get("Fanfold-Feature-Level", "")
+            if level.isdecimal() or response.status < 300:  # an error without the header may come from a proxy
+                self.feature_level = int(level) if level.isdecimal() else 0
             if response.status < 500:
                 node.departures = 0
             else:

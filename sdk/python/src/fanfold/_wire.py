@@ -10,6 +10,7 @@ T = TypeVar("T")
 Json = dict[str, Any]
 Duration = float | timedelta
 
+TASK_HEADER = "fanfold.task"
 MAX_BATCH = 100  # messages, jobs or receipts in one request
 
 

@@ -19,7 +19,7 @@ from ._leases import FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases, 
 from ._ledger import Entry
 from ._log import log
 from ._middleware import is_async
-from ._options import Decode, Flag, Middleware
+from ._options import Decode, Flag, Middleware, OnFailure
 from ._signals import is_from_signal, signalled
 from ._takes import OPEN_TAKE, Takes
 from ._transport import Transport, backoff
@@ -35,7 +35,9 @@ FROZEN_AFTER = 1.0  # a worker process counts as frozen if its library thread ha
 HANGS_AFTER = 5.0  # a worker process is replaced if one handler continues for this time after it was told to stop
 
 current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", default=None)  # is set in handlers
-runs_tasks = ContextVar("fanfold_runs_tasks", default=False)  # is set while a subscription for tasks is made
+# These are set while a subscription for tasks is made.
+runs_tasks = ContextVar("fanfold_runs_tasks", default=False)
+failure_hook: ContextVar[OnFailure | None] = ContextVar("fanfold_failure_hook", default=None)
 
 
 class Handover(Enum):
@@ -158,7 +160,10 @@ class Worker:
         # that threads must not share, such as a database session or a cache's socket.
         context = copy_context() if is_async(handler) else Context()
         context.run(current_worker.set, self)
-        self._handlers = Handlers(handler, batch_size is not None, decode, middleware, loop, context, ended.put)
+        context.run(failure_hook.set, None)  # a subscription that a task makes is not one for tasks
+        self._handlers = Handlers(
+            handler, batch_size is not None, decode, middleware, loop, context, ended.put, failure_hook.get()
+        )
         self._runs_tasks = runs_tasks.get() and loop is not None
         self._observer = observer.get() if loop else None
         if self._observer:

@@ -1,28 +1,36 @@
 """A real broker for a test, and jobs and recorded tasks for a test without one."""
 
+import asyncio
+import inspect
+import json
 import os
 import re
 import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextvars import copy_context
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from ._background import submit
 from ._client import Fanfold
 from ._clock import monotonic
+from ._handlers import result_of
 from ._job import Job
 from ._leases import Event, Lease
+from ._middleware import run_plain
 from ._tasks import TaskCall, Tasks, running_job
 from ._wire import MAX_BATCH, Json, T, bytes_of, queue_path
 
-__all__ = ["Broker", "DeadLetter", "as_current_job", "make_job", "record_tasks"]
+__all__ = ["Broker", "DeadLetter", "as_current_job", "make_job", "record_tasks", "run_tasks", "run_tasks_async"]
 
 _WAIT = 30
+_MAX_JOBS = 10_000
 _READY = re.compile(r"(http:\S+)/metrics")
 
 
@@ -62,6 +70,48 @@ def record_tasks(tasks: Tasks) -> Iterator[list[TaskCall[Any]]]:
         yield tasks._recorded
     finally:
         tasks._recorded = outer
+
+
+def _run_recorded(tasks: Tasks, calls: list[TaskCall[Any]], wait: Callable[[Awaitable[object]], object]) -> None:
+    """`calls` grows while tasks enqueue others. `wait` returns the result of an async task."""
+
+    def run(job: Job[bytes]) -> object:
+        result = tasks._run(job)
+        return wait(result) if inspect.isawaitable(result) else result
+
+    for offset, call in enumerate(calls):
+        if offset == _MAX_JOBS:
+            raise RuntimeError(f"{_MAX_JOBS} jobs have run, and there are more; does a task always enqueue itself?")
+        if tasks._tasks[call.task]._remote:
+            continue
+        [message] = tasks._encode([call])
+        taken = {"key": None, **json.loads(message.json), "job": f"{call.queue}:0:{offset}", "deliveries": 1}
+        job: Job[bytes] = Job(Lease(taken, 0, outcomes=False, shutdown=Event(), keep_results=True), "bytes")
+        job.id = call.options.get("id")
+        copy_context().run(run_plain, tasks._middleware, job, partial(run, job))
+
+
+@contextmanager
+def run_tasks(tasks: Tasks) -> Iterator[list[TaskCall[Any]]]:
+    """Like record_tasks, but at the end of the block it runs the jobs in this thread, and those that they enqueue.
+
+    They pass through the same encoding and middleware as in a worker, in the order of their enqueues. Delays are
+    ignored, and the first exception is raised instead of retried. The tasks of other programs are only recorded.
+    """
+    with record_tasks(tasks) as calls:
+        yield calls
+        _run_recorded(tasks, calls, lambda work: asyncio.run(result_of(work)))
+
+
+@asynccontextmanager
+async def run_tasks_async(tasks: Tasks) -> AsyncIterator[list[TaskCall[Any]]]:
+    """Like run_tasks, for an async test. Async tasks run on its event loop, and the others in a thread."""
+    loop = asyncio.get_running_loop()
+    with record_tasks(tasks) as calls:
+        yield calls
+        await asyncio.to_thread(
+            _run_recorded, tasks, calls, lambda work: asyncio.run_coroutine_threadsafe(result_of(work), loop).result()
+        )
 
 
 def _poll(what: str, look: Callable[[], T], good: Callable[[T], object]) -> T:

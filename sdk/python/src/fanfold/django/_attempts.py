@@ -11,9 +11,7 @@ from collections.abc import Awaitable
 from dataclasses import replace
 from typing import Any
 
-from asgiref.sync import ThreadSensitiveContext, iscoroutinefunction, sync_to_async
-from django.core.cache import caches
-from django.db import close_old_connections, connections, reset_queries
+from asgiref.sync import iscoroutinefunction, sync_to_async
 from django.tasks import TaskContext, TaskResult, TaskResultStatus
 from django.tasks.base import TaskError
 from django.tasks.signals import task_finished, task_started
@@ -24,8 +22,9 @@ from .._handlers import is_unstarted
 from .._job import Job, choice_of
 from .._log import log
 from .._results import encode_result
-from .._tasks import UnknownTask, running_job, task_name_of
+from .._tasks import UnknownTask, begin_attempt, running_job, task_name_of
 from ._backend import Backend, find_task
+from ._connections import async_job, plain_job
 from ._results import enqueued_result
 
 
@@ -36,7 +35,8 @@ def run_job(backend: Backend, job: Job[bytes]) -> object:
     attempt = _Attempt(backend, job, result)
     if iscoroutinefunction(result.task.func):
         return attempt.run_async()
-    return attempt.run()
+    with plain_job():
+        return attempt.run()
 
 
 def _running_result(backend: Backend, job: Job[bytes]) -> TaskResult[..., Any]:
@@ -57,24 +57,13 @@ def _running_result(backend: Backend, job: Job[bytes]) -> TaskResult[..., Any]:
     )
 
 
-def _release_connections(keep: bool) -> None:
-    """Does what Django does after a request."""
-    for connection in connections.all(initialized_only=True):
-        # An atomic block that was left open would fail all later jobs of this thread.
-        if connection.in_atomic_block or not keep:
-            connection.close()
-            del connections[connection.alias]
-    close_old_connections()
-    reset_queries()
-    caches.close_all()
-
-
 class _Attempt:
     """Signals use send_robust, so that an error in a receiver cannot repeat a task that has succeeded."""
 
     def __init__(self, backend: Backend, job: Job[bytes], result: TaskResult[..., Any]) -> None:
         self._sender = type(backend)
         self._queues = backend._task_queues
+        self._retries = backend._retries_of(result.task.module_path)
         self._job = job
         self._result = result
         self._args = [TaskContext(task_result=result), *result.args] if result.task.takes_context else result.args
@@ -90,12 +79,9 @@ class _Attempt:
         except BaseException as error:
             self._failed(error)  # inside the except block, where Django's receiver finds the traceback
             raise
-        finally:
-            _release_connections(keep=True)
 
     async def run_async(self, work: Awaitable[object] | None = None) -> None:
-        """As for an ASGI request, the job's queries get a thread of their own, whose connections end with it."""
-        async with ThreadSensitiveContext():
+        async with async_job():
             try:
                 if work is None:
                     await sync_to_async(self._started)()
@@ -105,11 +91,9 @@ class _Attempt:
             except (Exception, SystemExit, asyncio.CancelledError) as error:
                 await sync_to_async(self._failed)(error)
                 raise
-            finally:
-                await sync_to_async(_release_connections)(keep=False)
 
     def _started(self) -> None:
-        close_old_connections()
+        begin_attempt(self._job, self._retries)
         task_started.send_robust(self._sender, task_result=self._result)
 
     def _succeeded(self, value: object) -> None:
@@ -144,6 +128,8 @@ class _Attempt:
         if choice == "Reject" or (lease.stop_reason and lease.stop_reason.code == "cancelled"):
             return True
         counts = choice == "RetryAfter" or (choice is None and not self._job.shutdown)
+        if counts and self._retries.is_last(self._job.attempt):
+            return True
         if counts and self._job.attempt < 3:  # the broker marks the last attempt only if the limit is at least 3
             return self._job.attempt == self._queues.delivery_limit(self._result.task.queue_name)
         return counts and bool(lease.taken.get("last_attempt"))

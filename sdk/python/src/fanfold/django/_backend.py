@@ -26,10 +26,11 @@ from .._client import Fanfold
 from .._history import job_info_of, task_of
 from .._options import PublishOptions, QueueOptions, check_options
 from .._outbox import TOPIC, publish_tx
+from .._retries import Retries, RetryOptions
 from .._task_queues import TaskQueues
-from .._tasks import TASK_HEADER, P, R
+from .._tasks import P, R
 from .._waits import lookup_path
-from .._wire import FanfoldError, Json, bytes_of
+from .._wire import TASK_HEADER, FanfoldError, Json, bytes_of
 from ._results import current_result, enqueued_result, new_result
 
 # A result's id is the job's name and a random token, which tells it from a job of a recreated topic. The token is in
@@ -44,6 +45,8 @@ class Options(TypedDict, total=False):
 
     CLIENT: Mapping[str, Any]
     QUEUE_SETTINGS: Mapping[str, QueueOptions]
+    TASK_SETTINGS: Mapping[str, RetryOptions]
+    ON_FAILURE: str
     OUTBOX_TABLE: str
     OUTBOX_DATABASE: str
 
@@ -58,12 +61,16 @@ def _connect(options: Mapping[str, Any]) -> tuple[Fanfold, TaskQueues]:
             return client, queues
     check_options(options, Options)
     common: QueueOptions = {"priorities": True}
+    optional: QueueOptions = {"keep_results": 24 * 3600}  # Django expects get_result to find a task that has succeeded
+    for settings in options.get("TASK_SETTINGS", {}).values():
+        Retries(settings)
     if options.get("OUTBOX_TABLE"):
+        optional = {}
         common["dedup_window"] = 3600  # the relay can publish a job twice
     elif "OUTBOX_DATABASE" in options:
         raise ValueError("OUTBOX_DATABASE has no effect without OUTBOX_TABLE")
     client = Fanfold(**options.get("CLIENT", {}))
-    queues = TaskQueues(client, options.get("QUEUE_SETTINGS", {}), common)
+    queues = TaskQueues(client, options.get("QUEUE_SETTINGS", {}), common, optional)
     _shared.append((dict(options), client, queues))
     return client, queues
 
@@ -152,6 +159,9 @@ class Backend(BaseTaskBackend):
         if enqueued.id != result_id:
             raise TaskResultDoesNotExist(f"{result_id}: the job with this name has another id")
         return current_result(enqueued, job_info_of(shown))
+
+    def _retries_of(self, path: str) -> Retries:
+        return Retries(self.options.get("TASK_SETTINGS", {}).get(path, {}))
 
     def _look_up(self, result_id: str) -> Json:
         match = RESULT_ID.fullmatch(result_id)

@@ -6,12 +6,13 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.db import connections
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
-from django.utils.module_loading import autodiscover_modules
+from django.utils.module_loading import autodiscover_modules, import_string
 
 from ...._command import add_worker_arguments, run_worker
 from ...._options import SubscribeOptions
+from ...._tasks import check_on_failure
 from ..._attempts import run_job
-from ..._backend import Backend
+from ..._backend import Backend, find_task
 
 
 class Command(BaseCommand):
@@ -34,11 +35,20 @@ class Command(BaseCommand):
         if backend.queues and (unknown := set(queues) - set(backend.queues)):
             raise CommandError(f'queue "{min(unknown)}" is not in the backend\'s QUEUES: {sorted(backend.queues)}')
         autodiscover_modules("tasks")  # an import error then ends the command, instead of failing every job
+        tasks = {path: find_task(path) for path in backend.options.get("TASK_SETTINGS", ())}
+        if missing := [path for path, task in tasks.items() if task is None]:
+            raise CommandError(f'TASK_SETTINGS has "{missing[0]}", which is not a task of an installed app')
+        on_failure = import_string(backend.options["ON_FAILURE"]) if backend.options.get("ON_FAILURE") else None
+        check_on_failure(on_failure)
         connections.close_all()  # jobs run in other threads
+
+        def attempt_limits(queue: str) -> dict[str, int]:
+            paths = [path for path, task in tasks.items() if task and task.queue_name == queue]
+            return {path: limit for path in paths if (limit := backend._retries_of(path).max_attempts)}
 
         async def work() -> None:
             handlers = {queue: partial(run_job, backend) for queue in queues}
             how: SubscribeOptions = {"concurrency": options.concurrency, "grace": options.grace, "decode": "bytes"}
-            await backend._task_queues.work(handlers, how)
+            await backend._task_queues.work(handlers, how, on_failure, attempt_limits)
 
         sys.exit(run_worker(options, lambda: work))

@@ -350,7 +350,7 @@ step_bench() {
   fi
   check go run ./bench/compare -quick -workloads single -systems fanfold,floor -out "$tmp/bench"
   check go run ./bench/compare -quick -workloads queue -systems fanfold -out "$tmp/bench-queue"
-  check go run ./bench/compare -quick -workloads jobs-cluster,stream,amqp-prefetch-cluster,partitions-idle,cluster-queue,cluster-produce,cluster-latency,failover-kill -systems fanfold -out "$tmp/bench-cluster"
+  check go run ./bench/compare -quick -workloads jobs-cluster,stream,amqp-prefetch-cluster,partitions-idle,cluster-queue,cluster-produce,cluster-latency,zones-latency,failover-kill -systems fanfold -out "$tmp/bench-cluster"
 }
 
 # step_deploy builds a release for this machine, and runs a job with its Debian package

@@ -152,15 +152,17 @@ func TestInvalidFlags(t *testing.T) {
 	}
 }
 
-func TestPublishedLatenciesHaveAtLeastFiveRounds(t *testing.T) {
+func TestPublishedLatenciesAndShortRoundsHaveAtLeastFiveRounds(t *testing.T) {
 	latency := &workload{plots: []string{p50, p99}}
 	throughput := &workload{plots: []string{recordsPerSecond}}
 	for flags, want := range map[string][2]int{
-		"":                 {5, 3},
-		"-publish -runs 2": {5, 2},
-		"-publish -runs 7": {7, 7},
-		"-runs 2":          {2, 2},
-		"-quick":           {1, 1},
+		"":                               {5, 5},
+		"-workloads jobs":                {5, 3},
+		"-publish -runs 2":               {5, 5},
+		"-publish -runs 2 -duration 15s": {5, 2},
+		"-publish -runs 7":               {7, 7},
+		"-runs 2":                        {2, 2},
+		"-quick":                         {1, 1},
 	} {
 		o, err := parse(strings.Fields(flags))
 		if err != nil {

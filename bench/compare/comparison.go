@@ -171,6 +171,11 @@ func (c *comparison) workload(ctx context.Context, w *workload) error {
 		Workload: w.name, Title: w.title, Started: time.Now().Truncate(time.Second), Command: c.command,
 		Machine: describeMachine(c.work), Versions: map[string]string{}, LeftOut: map[string]string{},
 	}
+	var err error
+	r.Machine.CPUScore = measureCPU()
+	if r.Machine.SyncMillis, err = measureSync(c.work); err != nil {
+		return err
+	}
 	// If this run fails, the page must not show the result of another one.
 	if err := w.removeResults(c.options.out); err != nil {
 		return err
@@ -221,9 +226,9 @@ const (
 	usualRound = 2 * time.Second
 )
 
-// latencyRuns is the least number of rounds for a latency, because one stall of the disk decides a round's p99.
-// Only a run that is not published can ask for fewer.
-const latencyRuns = 5
+// steadyRuns is the least number of rounds for a latency, because one stall of the disk decides a round's p99.
+// A published workload with short rounds needs as many. Only a run that is not published can ask for fewer.
+const steadyRuns = 5
 
 // settingsFor fills in the number and the length of a workload's rounds.
 func (o *options) settingsFor(w *workload) settings {
@@ -234,8 +239,11 @@ func (o *options) settingsFor(w *workload) settings {
 		// A round of a slow workload takes minutes. -runs 2 is meant to shorten the run, not to repeat those.
 		s.runs = cmp.Or(w.runs, s.runs)
 	}
-	if slices.Contains(w.plots, p99) && (o.runs == 0 || o.publish) {
-		s.runs = max(s.runs, latencyRuns)
+	isPublished := o.publish || o.whole
+	isLatency := slices.Contains(w.plots, p99)
+	isShort := s.duration <= usualRound && w.runs == 0
+	if isLatency && o.runs == 0 || isPublished && (isLatency || isShort) {
+		s.runs = max(s.runs, steadyRuns)
 	}
 	return s
 }

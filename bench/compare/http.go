@@ -74,3 +74,39 @@ func (t *turn) drain(topic string, sent bench.Result, workers []bench.Follower) 
 	}
 	return jobRates{sent.RecordsPerSecond, r.RecordsPerSecond}, errors.Join(err, t.deleteTopic(topic))
 }
+
+// latencyOverHTTP follows jobs to waiting workers. Publishers and workers are spread over all nodes, as behind a load
+// balancer. Each turn has a new queue, so that the rounds sample where its partition and its state are led.
+func latencyOverHTTP(t *turn) (measured, error) {
+	const connectionsPerNode = 3
+	var atNodes []bench.HTTPQueue
+	for _, n := range t.server.nodes {
+		atNodes = append(atNodes, bench.HTTPQueue{Address: local(n.httpPort), Name: t.topic})
+	}
+	if err := atNodes[0].Create(t.ctx, 1); err != nil {
+		return measured{}, err
+	}
+	var workers []bench.Follower
+	for _, q := range atNodes {
+		more, err := q.AckAndTakeWorkers(t.ctx, connectionsPerNode)
+		if err != nil {
+			return measured{}, err
+		}
+		workers = append(workers, more...)
+	}
+	dial := func(ctx context.Context, number int) (bench.Exchanger, error) {
+		return atNodes[number%len(atNodes)].Publisher(ctx, number)
+	}
+	l := t.load(bench.Load{RecordBytes: 1024, Rate: 100, Clients: connectionsPerNode * len(atNodes)})
+	if !t.settings.quick {
+		l.Warmup = max(l.Warmup, settledWarmup)
+	}
+	var s *span
+	s, l.Watch = watch(t.server.pids()...)
+	r, err := bench.LatencyWith(t.ctx, l, dial, [][]bench.Follower{workers})
+	if err != nil {
+		return measured{}, err
+	}
+	m, err := t.followed(r, s)
+	return m, errors.Join(err, t.deleteTopic(t.topic))
+}

@@ -31,6 +31,7 @@ type place struct {
 	all      []*place // of the cluster, this one included
 
 	// Of Fanfold alone.
+	proxy     string // where the other nodes reach it; empty: at its inner address
 	httpPort  int
 	openFiles int // how many the process may open; 0: as many as this one
 }
@@ -66,6 +67,9 @@ func newPlaces(dir string, nodes int) ([]*place, error) {
 type node struct {
 	*place
 	system system
+
+	syncDelay time.Duration // see conditions
+
 	cmd    *exec.Cmd
 	gone   chan struct{} // closed when the process has ended, by exit
 	exit   error
@@ -92,6 +96,9 @@ func (n *node) launch() error {
 		n.beside = beside
 	}
 	n.cmd = n.system.command(n.place)
+	if n.syncDelay > 0 {
+		n.cmd = withSlowSyncs(n.cmd, n.syncDelay)
+	}
 	n.cmd.Stdout, n.cmd.Stderr = log, log
 	if err := n.cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", n.system.name(), err)

@@ -106,6 +106,7 @@ func (p *report) text(plots string) string {
 		fmt.Fprint(b, headline, "\nMedians, with messages of 1 KiB. Throughput can vary by 20% or more between rounds, and p99 latency severalfold. Each row links to the ranges.\n\n")
 	}
 	fmt.Fprintf(b, "Brokers and clients share one machine: %s. Each workload lists its date, commit and command.\n\n", first.Machine)
+	fmt.Fprint(b, p.machineSpeed())
 	fmt.Fprintf(b, "Versions: %s.\n", strings.Join(p.versions(), ", "))
 	if missing := p.missing(); len(missing) > 0 {
 		fmt.Fprintf(b, "\nNot measured in this run: %s.\n", strings.Join(missing, ", "))
@@ -128,6 +129,22 @@ func (p *report) text(plots string) string {
 		s.write(b, plots, first.Machine)
 	}
 	return b.String() + p.closing
+}
+
+// machineSpeed describes the machine's speed, as measured before each workload. Older results lack it.
+func (p *report) machineSpeed() string {
+	var syncs, scores []float64
+	for _, s := range p.sections {
+		if s.Machine.CPUScore > 0 {
+			syncs = append(syncs, s.Machine.SyncMillis)
+			scores = append(scores, s.Machine.CPUScore)
+		}
+	}
+	if syncs == nil {
+		return ""
+	}
+	return fmt.Sprintf("A sync of 1 KiB takes %s ms on this machine, and its CPU score is %s, which is the MB/s of text that one core compresses with Go's DEFLATE.\n\n",
+		metricNamed(p50).spread(syncs), metricNamed(mbPerSecond).spread(scores))
 }
 
 // missing are the published workloads without a result.

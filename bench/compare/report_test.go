@@ -46,6 +46,7 @@ func TestReport(t *testing.T) {
 		t.Error("a report of nothing")
 	}
 	r := rounds(mbPerSecond, map[string][]float64{fanfold: {100, 120, 110}, kafka: {200, 210, 190}, floor: {1300, 1400, 1500}})
+	r.Machine = machine{SyncMillis: 0.25, CPUScore: 40}
 	r.LeftOut = map[string]string{kafkaSynced: "no Java"}
 	r.Warmups = map[string]warmup{kafka: {Runs: 3, Seconds: 15}}
 	r.Runs[3].Values[compilerCores] = 0.25
@@ -56,7 +57,7 @@ func TestReport(t *testing.T) {
 	text := readText(t, filepath.Dir(out), "RESULTS.md")
 	rest := text
 	for _, want := range []string{
-		"(#produce-1k) | 110 |  | Kafka 200 (not warm) |\n", "Not measured in this run: everyday-cluster, ",
+		"(#produce-1k) | 110 |  | Kafka 200 (not warm) |\n", "takes 0.25 ms on this machine, and its CPU score is 40,", "Not measured in this run: everyday-cluster, ",
 		"| [produce-1k](#produce-1k) | throughput, MB/s | 110 | Kafka unsynced 200 |\n", // the floor is no rival
 		"110 (100–120)", "1,400 (1,300–1,500)", "Left out: Kafka synced (no Java)", "a warm-up of 15 seconds", "still took 0.25 cores",
 		"The disk is slow.", "results/produce-1k-mb_s.svg", "## Method\n\nIn turns.\n",

@@ -56,6 +56,9 @@ type machine struct {
 	FileSystem string `json:"file_system"`
 	Go         string `json:"go"`
 	LoadBefore string `json:"load_before"` // the machine's load averages when the workload began
+
+	SyncMillis float64 `json:"sync_ms,omitempty"`   // see measureSync
+	CPUScore   float64 `json:"cpu_score,omitempty"` // see measureCPU
 }
 
 func (m machine) String() string {

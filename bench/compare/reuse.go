@@ -24,7 +24,8 @@ func processOf(system string) string {
 // workloads share them. Other workloads leave much behind, such as 10,000 groups.
 func (w *workload) serverName(system string) string {
 	system = processOf(system)
-	if slices.Contains([]string{kafka, rabbitmq, rabbitmqClassic}, system) && slices.Contains(published, w.name) && !w.cold {
+	isUsual := !w.cold && w.conditions == conditions{}
+	if slices.Contains([]string{kafka, rabbitmq, rabbitmqClassic}, system) && slices.Contains(published, w.name) && isUsual {
 		return fmt.Sprintf("%s-%d", system, max(1, w.nodes))
 	}
 	return w.name + "-" + system
@@ -47,7 +48,7 @@ func (c *comparison) serverFor(ctx context.Context, w *workload, s system) (*ser
 		return nil, err
 	}
 	c.servers[name] = one
-	if err := w.openGateways(one.nodes[0].place); err != nil || w.cold {
+	if err := errors.Join(w.openGateways(one.nodes[0].place), w.conditions.apply(one)); err != nil || w.cold {
 		return one, err
 	}
 	return one, one.start(ctx)
@@ -62,6 +63,9 @@ func (c *comparison) endServers(needed func(name string) bool) (err error) {
 		}
 		delete(c.servers, name)
 		err = errors.Join(err, s.kill())
+		if s.links != nil {
+			s.links.Close()
+		}
 	}
 	return err
 }

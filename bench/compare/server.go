@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/proctest"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -32,7 +33,8 @@ type server struct {
 	dir     string
 	address string // of the first node
 	nodes   []*node
-	tls     *tls.Config // of the clients of loads; nil: they use none
+	tls     *tls.Config     // of the clients of loads; nil: they use none
+	links   *proctest.Links // delay what the nodes send to each other; nil: nothing does
 }
 
 // readyWithin is how long a server may take to answer; a JVM that recovers

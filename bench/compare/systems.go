@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -90,7 +91,10 @@ func fanfoldArgs(at *place) []string {
 	}
 	var seeds []string
 	for _, other := range at.all {
-		seeds = append(seeds, other.innerAddress())
+		seeds = append(seeds, cmp.Or(other.proxy, other.innerAddress()))
+	}
+	if at.proxy != "" {
+		args = append(args, "--peer-advertise", at.proxy)
 	}
 	return append(args, "--node-id", strconv.Itoa(at.number), "--peer-listen", at.innerAddress(), "--seeds", strings.Join(seeds, ","))
 }

@@ -24,6 +24,8 @@ type workload struct {
 	warm time.Duration
 	// series says that one call of run measures all rounds, because its client is slow to start.
 	series bool
+	// conditions slow the disk or the network down.
+	conditions conditions
 
 	cold       bool // the workload starts the server itself
 	bare       bool // run makes its topics itself
@@ -89,6 +91,14 @@ var singleWorkloads = []workload{
 	{
 		name: "produce-java", title: "Write 1 KiB records with Java's own client, its defaults, 8 partitions", systems: pair,
 		plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+	},
+	{
+		name: "produce-java-slow-disk", title: "Write 1 KiB records with Java's own client, with 2 ms added to each sync",
+		systems: with(pair, fanfoldRelease), conditions: slowDisk, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+	},
+	{
+		name: "produce-librdkafka", title: "Write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
+		plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
 	},
 	{
 		name: "exchange-64", title: "64 connections with one record of 1 KiB in flight each, no linger", systems: with(writers, fanfoldUnsynced),

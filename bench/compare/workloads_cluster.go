@@ -19,6 +19,19 @@ var clusterWorkloads = []workload{
 		nodes: clusterSize, warm: 45 * time.Second, plots: []string{mbPerSecond, cpuPerGB, peakMiB}, run: produce,
 	},
 	{
+		name: "cluster-produce-java", title: "Three nodes: write 1 KiB records with Java's own client, its defaults, 8 partitions", systems: pair,
+		nodes: clusterSize, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+	},
+	{
+		name: "cluster-produce-librdkafka", title: "Three nodes: write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
+		nodes: clusterSize, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
+	},
+	{
+		name: "zones-latency", title: "Three nodes that are 2 ms apart: 100 jobs a second of 1 KiB over HTTP, from a publisher to a waiting worker",
+		systems: []string{fanfold, fanfoldRelease}, nodes: clusterSize, conditions: threeZones, duration: 5 * time.Second,
+		bare: true, plots: []string{p50, p99}, run: latencyOverHTTP,
+	},
+	{
 		name: "cluster-latency", title: "Three nodes: 1,000 records a second of 1 KiB, from writer to reader", systems: pair,
 		nodes: clusterSize, warm: 100 * time.Second, plots: []string{p50, p99, p999}, run: latency,
 	},

@@ -20,15 +20,41 @@ import (
 //go:embed java/ProduceLoad.java
 var javaLoad []byte
 
-// javaWarmup is how long Java's client writes before the first round.
-const javaWarmup = 8 * time.Second
+// How long a producer writes before the first round. Java must compile its client first.
+const (
+	javaWarmup       = 8 * time.Second
+	librdkafkaWarmup = 2 * time.Second
+)
 
 // produceJava has Java's own client write with its defaults.
 func produceJava(t *turn) (measured, error) {
-	cmd, err := t.javaCommand()
-	if err != nil {
+	kafka := &kafkaServer{cache: cacheDir()}
+	if _, err := kafka.install(t.ctx); err != nil {
 		return measured{}, err
 	}
+	source := filepath.Join(t.server.dir, "ProduceLoad.java")
+	if err := os.WriteFile(source, javaLoad, 0o644); err != nil {
+		return measured{}, err
+	}
+	return t.runProducer(javaWarmup, kafka.java, "-Xmx512m", "-cp", filepath.Join(kafka.lib(), "*"), source)
+}
+
+// produceLibrdkafka has librdkafka write with its defaults, through its Python binding.
+func produceLibrdkafka(t *turn) (measured, error) {
+	if err := t.installPrograms("python"); err != nil {
+		return measured{}, err
+	}
+	return t.runProducer(librdkafkaWarmup, filepath.Join(t.programDir(), "venv/bin/python"), filepath.Join(t.programDir(), "produce.py"))
+}
+
+// runProducer measures all rounds of a program that has the arguments and the output of ProduceLoad.java.
+func (t *turn) runProducer(warmup time.Duration, program string, args ...string) (measured, error) {
+	if t.settings.quick {
+		warmup = time.Second
+	}
+	args = append(args, strings.Join(t.server.seeds(), ","), t.topic, "1024",
+		fmt.Sprint(warmup.Milliseconds()), fmt.Sprint(t.settings.duration.Milliseconds()), fmt.Sprint(t.settings.runs))
+	cmd := exec.CommandContext(t.ctx, program, args...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
@@ -38,31 +64,15 @@ func produceJava(t *turn) (measured, error) {
 	if err := cmd.Start(); err != nil {
 		return measured{}, err
 	}
-	m, err := t.javaRounds(bufio.NewScanner(out))
+	m, err := t.producerRounds(bufio.NewScanner(out))
 	if err := errors.Join(err, cmd.Wait()); err != nil {
-		return m, fmt.Errorf("run Java's client: %w\n%s", err, &stderr)
+		return m, fmt.Errorf("run the producer: %w\n%s", err, &stderr)
 	}
 	return m, t.verify(t.topic, *m.Verified)
 }
 
-func (t *turn) javaCommand() (*exec.Cmd, error) {
-	kafka := &kafkaServer{cache: cacheDir()}
-	if _, err := kafka.install(t.ctx); err != nil {
-		return nil, err
-	}
-	warmup := javaWarmup
-	if t.settings.quick {
-		warmup = time.Second
-	}
-	source := filepath.Join(t.server.dir, "ProduceLoad.java")
-	cmd := exec.CommandContext(t.ctx, kafka.java, "-Xmx512m", "-cp", filepath.Join(kafka.lib(), "*"), source,
-		strings.Join(t.server.seeds(), ","), t.topic, "1024",
-		fmt.Sprint(warmup.Milliseconds()), fmt.Sprint(t.settings.duration.Milliseconds()), fmt.Sprint(t.settings.runs))
-	return cmd, os.WriteFile(source, javaLoad, 0o644)
-}
-
-// javaRounds follows the output that ProduceLoad.java describes.
-func (t *turn) javaRounds(lines *bufio.Scanner) (measured, error) {
+// producerRounds follows the output that ProduceLoad.java describes.
+func (t *turn) producerRounds(lines *bufio.Scanner) (measured, error) {
 	next := func(into any) error {
 		for lines.Scan() {
 			if strings.HasPrefix(lines.Text(), "{") { // the rest is its log

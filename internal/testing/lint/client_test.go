@@ -20,7 +20,7 @@ func TestClientHoldsNoBroker(t *testing.T) {
 	if !slices.Contains(deps, "github.com/twmb/franz-go/pkg/kgo") {
 		t.Fatalf("the list of packages is wrong: %q", deps)
 	}
-	allowed := []string{"client", "protocol/record", "internal/binread", "internal/files/textfile", "internal/formats/queuewire", "internal/queue/queuemake", "internal/queue/jobs/steps", "internal/formats/setting", "internal/groupcall", "internal/heldjobs", "internal/passivewait", "internal/deadnode", "internal/text/units", "internal/wait"}
+	allowed := []string{"client", "protocol/record", "internal/binread", "internal/files/textfile", "internal/formats/queuewire", "internal/queue/queuemake", "internal/queue/jobs/steps", "internal/formats/setting", "internal/groupcall", "internal/heldjobs", "internal/passivewait", "internal/deadnode", "internal/text/spelling", "internal/text/units", "internal/wait"}
 	for _, path := range deps {
 		inner, ours := strings.CutPrefix(path, "github.com/fanfold/fanfold/")
 		if ours && !slices.Contains(allowed, inner) || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {

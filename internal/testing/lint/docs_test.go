@@ -235,7 +235,8 @@ var notOurs = []string{
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
 	"fanfold.priority", "fanfold.ttl", "fanfold.result", "fanfold.ending",
 	"job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
-	"fanfold.task", "fanfold.testing", "django.tasks", "context.attempt", // of tasks
+	"fanfold.task", "fanfold.testing", "django.tasks", "context.attempt", "fanfold.unset", // of tasks
+	"client.cancel", "client.retry", "job.name", "request.retries", "self.request", // in the comparison with Celery and BullMQ
 	"conf.d", "nginx.conf",
 	"a.example", "b.example", "c.example", "broker.example", "jobs.py", "web.py", "web.password", "mailer.password", // example hosts and files
 	"confirms.level", "fanfold.feature.level", // of the protocol between nodes, and of UpdateFeatures

@@ -105,7 +105,7 @@ func (m *queuePlanner) ensureTopics(ctx context.Context) error {
 	}
 	if t := m.Before.Topic(d.Topic); t != nil {
 		m.noteShape(t)
-	} else if err := m.createTopic(d.Topic, d.Partitions, configs); err != nil {
+	} else if err := m.createTopic(ctx, d.Topic, d.Partitions, configs); err != nil {
 		return err
 	} else {
 		m.noteResumedQueues()
@@ -135,7 +135,7 @@ func describeTopic(t *cluster.Topic) queuewire.Topic {
 	return queuewire.Topic{Name: t.Name, ID: t.ID, Partitions: int32(len(t.Partitions)), Replicas: int32(len(t.Partitions[0].Wanted()))}
 }
 
-func (m *queuePlanner) createTopic(name string, partitions int32, configs map[string]string) error {
+func (m *queuePlanner) createTopic(ctx context.Context, name string, partitions int32, configs map[string]string) error {
 	if err := m.allow(Queue{Topic: name}, OpCreate); err != nil {
 		return err
 	}
@@ -146,6 +146,9 @@ func (m *queuePlanner) createTopic(name string, partitions int32, configs map[st
 		e := ErrorOf(err, Invalid)
 		e.Text = fmt.Sprintf("topic %q: %s", host.Clip(name), e.Text)
 		return e
+	}
+	if name == m.d.Topic && !m.d.DryRun {
+		m.s.queues.Store.Colocate(ctx, step, m.d.Group)
 	}
 	m.RestsOnTopic(name)
 	if m.Add(step); m.Err == nil {
@@ -168,7 +171,7 @@ func (m *queuePlanner) ensureDeadLetters(ctx context.Context, dead Queue) error 
 			m.Delete(old, false)
 		}
 		partitions := describeTopic(m.Image.Topic(m.d.Topic)).Partitions
-		if err := m.createTopic(dead.Topic, partitions, map[string]string{setting.TakesDeadLetters: "true"}); err != nil {
+		if err := m.createTopic(ctx, dead.Topic, partitions, map[string]string{setting.TakesDeadLetters: "true"}); err != nil {
 			return err
 		}
 	} else if t.Configs[setting.TakesDeadLetters] != "true" {

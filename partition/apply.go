@@ -254,7 +254,26 @@ func (p *Partition) Failed(err error) {
 type watch struct {
 	Waiter
 	since  int64
-	stable bool // it reads committed records only
+	stable bool        // it reads committed records only
+	early  earlyWaiter // nil: the waiter is not one
+}
+
+// earlyWaiter is a Waiter that also learns of batches when their replication begins. Proposed gets the high watermark
+// that the batch will lead to if it is committed. It is called with the partition's locks held, so it must neither
+// block nor call the partition.
+type earlyWaiter interface {
+	Proposed(end int64)
+}
+
+// announce calls Proposed of all early waiters.
+func (p *Partition) announce(end int64) {
+	p.watch.Lock()
+	defer p.watch.Unlock()
+	for i := range p.watch.waiters {
+		if early := p.watch.waiters[i].early; early != nil {
+			early.Proposed(end)
+		}
+	}
 }
 
 // LeaderMoved wakes the fetches that wait, because another replica leads.
@@ -306,8 +325,9 @@ func (p *Partition) nowStable(hw int64, bytes int) (stable int64, below int) {
 func (p *Partition) Watch(w Waiter, since int64) {
 	s, ok := w.(StableWaiter)
 	stable := ok && s.ReadsCommitted()
+	early, _ := w.(earlyWaiter)
 	p.watch.Lock()
-	p.watch.waiters = append(p.watch.waiters, watch{w, since, stable})
+	p.watch.waiters = append(p.watch.waiters, watch{w, since, stable, early})
 	p.watch.Unlock()
 	end := p.hw.Load()
 	if stable {

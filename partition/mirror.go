@@ -69,6 +69,9 @@ func (p *Partition) proposeBatch(batch []byte, pd *pending) error {
 		return proposeError(err)
 	}
 	p.mu.proposedEnd += int64(pd.header.LastOffsetDelta) + 1
+	if !pd.header.IsTransactional() && p.replicas.Load() > 1 {
+		p.announce(p.mu.proposedEnd)
+	}
 	return nil
 }
 

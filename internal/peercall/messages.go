@@ -320,14 +320,20 @@ func (TakeAnswer) unpack(n int64, b []byte) TakeAnswer {
 type WatchRequest struct {
 	Key
 	WaitMillis int64
+	// Early allows a response as soon as new records are being replicated. Release 0.7 ignores it.
+	Early bool
 }
 
 func (q WatchRequest) pack() frame {
-	return frame{key: q.Key, millis: q.WaitMillis}
+	f := frame{key: q.Key, millis: q.WaitMillis}
+	if q.Early {
+		f.number = 1
+	}
+	return f
 }
 
 func (WatchRequest) unpack(f frame) WatchRequest {
-	return WatchRequest{f.key, f.millis}
+	return WatchRequest{f.key, f.millis, f.number&1 != 0}
 }
 
 // HoldRequest settles jobs of a lease, and locks more for it.

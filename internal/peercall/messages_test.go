@@ -79,6 +79,13 @@ func TestLeaderCallsStayAsReleased(t *testing.T) {
 	}
 }
 
+func TestAWatchCarriesWhetherItIsEarly(t *testing.T) {
+	want := WatchRequest{WaitMillis: 3, Early: true}
+	if got := (WatchRequest{}).unpack(want.pack()); got != want {
+		t.Errorf("it is read as %+v", got)
+	}
+}
+
 func TestPurgeAnswerCarriesItsCounts(t *testing.T) {
 	want := PurgeAnswer{HighWatermark: 9, Counted: true, Jobs: 5, Locked: 2}
 	number, body, err := parseAnswer(encodeAnswer(want.pack()))

@@ -21,6 +21,9 @@
 // takes are waiting. A watch locks nothing: it reports how many jobs are ready, and the line wakes that many takes. So
 // no job is locked for a take that has ended, and a take never gets jobs from two leaders at once.
 //
+// A watch from another node may be answered while new records are still being replicated, so that the take travels to
+// the leader in the meantime. The leader then holds that take until the commit.
+//
 // # Goroutines and locks
 //
 // A take waits on its caller's goroutine. At a leader, each call has a short goroutine of the

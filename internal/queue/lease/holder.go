@@ -66,7 +66,7 @@ func (l *Leases) NewHolder(q Queue) *Holder {
 // because other takes of this node wait for it.
 func (h *Holder) Ready() <-chan struct{} {
 	if h.waiter == nil {
-		h.waiter = h.leases.join(h.queue, false)
+		h.waiter = h.leases.join(h.queue, &waiter{holder: true}, false)
 	}
 	return h.waiter.woken
 }

@@ -31,7 +31,7 @@ func (l *Leases) answerTake(req peercall.TakeRequest, r node.Replica, done func(
 func (l *Leases) answerWatch(req peercall.WatchRequest, r node.Replica, done func(peercall.ReadyAnswer, error)) {
 	fail := func(result []byte, err error) { done(peercall.ReadyAnswer{Result: result}, err) }
 	l.withPartition(req.Key, r, fail, func(_ context.Context, p *sharehub.Partition) {
-		p.Watch(units.Millis(req.WaitMillis), func(ready int64, err error) {
+		p.Watch(units.Millis(req.WaitMillis), req.Early, func(ready int64, err error) {
 			done(peercall.ReadyAnswer{Ready: ready, Result: peercall.Success()}, err)
 		})
 	})

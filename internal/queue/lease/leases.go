@@ -23,6 +23,7 @@ import (
 
 // Node gives Leases access to the cluster's metadata.
 type Node interface {
+	NodeID() int32
 	Image() *cluster.Image
 	Leader(topic [16]byte, partition int32) node.Leadership
 	Alive(node int32) bool

@@ -40,7 +40,8 @@ type watch struct {
 	partition int32
 	epoch     int32 // of the leader that was asked
 	began     time.Time
-	woken     int // takes that have not asked yet
+	woken     int  // takes that have not asked yet
+	early     bool // see peercall.WatchRequest
 }
 
 // waiter is a take in a line.
@@ -50,10 +51,11 @@ type waiter struct {
 	woken     chan struct{} // closed when by and partition are set
 	by        *watch
 	partition int32
+	holder    bool // it is a Holder, whose rounds do not wait for a commit
 }
 
 // join puts a take into the line of its queue: at the front if it has waited before.
-func (l *Leases) join(q Queue, front bool) *waiter {
+func (l *Leases) join(q Queue, w *waiter, front bool) *waiter {
 	key := queueKey{q.Topic.ID, q.Group}
 	l.mu.Lock()
 	n := l.mu.lines[key]
@@ -63,7 +65,8 @@ func (l *Leases) join(q Queue, front bool) *waiter {
 		time.AfterFunc(checkEvery, func() { l.check(n) })
 	}
 	n.grow(len(q.Topic.Partitions))
-	w := &waiter{line: n, woken: make(chan struct{})}
+	w.line = n
+	w.woken = make(chan struct{})
 	if front {
 		w.place = n.waiters.PushFront(w)
 	} else {
@@ -112,7 +115,9 @@ func (l *Leases) watchAndUnlock(n *line) {
 		if w != nil || n.waiters.Len() == 0 {
 			continue
 		}
-		w = &watch{partition: int32(number), epoch: l.Node.Leader(n.key.topic, int32(number)).Epoch, began: time.Now()}
+		leader := l.Node.Leader(n.key.topic, int32(number))
+		w = &watch{partition: int32(number), epoch: leader.Epoch, began: time.Now()}
+		w.early = leader.Node != l.Node.NodeID() && !n.waiters.Front().Value.(*waiter).holder
 		if n.watches[number] = w; n.misses[number] == 0 {
 			now = append(now, w)
 		} else {
@@ -131,7 +136,8 @@ func (l *Leases) ask(n *line, w *watch) {
 		return
 	}
 	key := peercall.Key{Group: n.key.group, Topic: n.key.topic, Partition: w.partition}
-	peercall.AskLeaderOnce(l.Peers, peercall.Watch, peercall.WatchRequest{Key: key, WaitMillis: watchFor.Milliseconds()}, func(a peercall.ReadyAnswer, err error) {
+	req := peercall.WatchRequest{Key: key, WaitMillis: watchFor.Milliseconds(), Early: w.early}
+	peercall.AskLeaderOnce(l.Peers, peercall.Watch, req, func(a peercall.ReadyAnswer, err error) {
 		if err == nil {
 			_, err = peercall.Decode(a.Result)
 		}

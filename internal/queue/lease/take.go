@@ -111,7 +111,7 @@ func (t *taking) wait(ctx context.Context, end time.Time) ([]Job, error) {
 	timer := time.NewTimer(time.Until(end))
 	defer timer.Stop()
 	for again := false; ; again = true {
-		w := t.join(t.queue, again)
+		w := t.join(t.queue, &waiter{}, again)
 		select {
 		case <-w.woken:
 		case <-timer.C:

@@ -28,6 +28,9 @@ func (p *Partition) Lease(ctx context.Context, f Fetch) (taken Taken, err error)
 	}
 	f.lease = true
 	p.counters.leased.Store(p.hub.Wall().UnixMilli())
+	if !f.Holder {
+		p.awaitAnnounced(ctx)
+	}
 	p.awaitUrgent(ctx)
 	var end time.Time // of waiting for the limiter
 	for further := true; further && ctx.Err() == nil; {
@@ -272,8 +275,8 @@ func (p *Partition) Clear(ctx context.Context) error {
 
 // Watch calls done once: when records may be available, with about their number, or with 0 when
 // longest has passed. It takes nothing, and waits in the partition's line without a goroutine. done
-// must not block.
-func (p *Partition) Watch(longest time.Duration, done func(ready int64, err error)) {
+// must not block. With early, records may be reported before they are committed (announce.go).
+func (p *Partition) Watch(longest time.Duration, early bool, done func(ready int64, err error)) {
 	var w *Wait
 	var timer *time.Timer
 	var entering sync.Mutex // End must not run during Enter
@@ -283,7 +286,7 @@ func (p *Partition) Watch(longest time.Duration, done func(ready int64, err erro
 		w.mu.Unlock()
 		done(ready, err)
 	})
-	w = NewWait(Fetch{watch: true}, func() {
+	w = NewWait(Fetch{watch: true, early: early}, func() {
 		timer.Stop()
 		finish()
 	})

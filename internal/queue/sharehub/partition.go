@@ -71,6 +71,8 @@ type Partition struct {
 		gatherTimer *time.Timer // ends that
 		lingering   lingering
 
+		announcement announcement
+
 		deadLetterWriter deadLetterWriter
 		config           share.Config
 		clock            *clock.State // see followClock; it may be nil in a trial
@@ -124,6 +126,8 @@ type Partition struct {
 	jobBytes    atomic.Int64 // see fitting; 0: not known yet
 	prioritized atomic.Bool  // the group has priorities
 	leaving     atomic.Int32 // handovers that are under way; it delivers nothing meanwhile
+	proposedEnd atomic.Int64 // the argument of the last call of Proposed
+	announces   atomic.Bool  // the next proposal should be announced
 }
 
 // Taken is what a member gets from one partition. It must be released.
@@ -167,6 +171,7 @@ type Fetch struct {
 	lease   bool // Member stands for one take, and not for a worker
 	waiting bool // it was there before the newest records, so they are no backlog
 	watch   bool // it takes nothing: see Partition.Watch
+	early   bool // it is a watch that accepts an announcement
 }
 
 // errLoading says that the state is not loaded yet. Fetches and acknowledgements wait for it.
@@ -256,6 +261,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 			return Taken{}, err
 		}
 		if taken := p.acquire(now, f, limits, k, records); len(taken.Deliveries) > 0 {
+			p.mu.announcement.unproven = false
 			return taken, nil
 		}
 		if cost += k.bytes() + seeBytes*k.decoded; cost > scanBytes {
@@ -478,6 +484,7 @@ func (p *Partition) unlock() {
 		} else {
 			p.serve()
 		}
+		p.announce()
 		p.startClaims()
 		p.limitLength()
 		p.startDeadLetters()

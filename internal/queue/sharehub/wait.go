@@ -89,10 +89,10 @@ func (p *Partition) leaveLine(e *list.Element) {
 	p.watchLog()
 }
 
-// watchLog has the log call Advanced for as long as fetches wait or the group follows the log. The
-// caller holds mu.
+// watchLog has the log call Advanced for as long as fetches or takes wait, or the group follows the
+// log. The caller holds mu.
 func (p *Partition) watchLog() {
-	watch := p.mu.gone == nil && (p.mu.line.Len() > 0 || p.mu.config.FollowsLog() || p.mu.config.Dedup.Window > 0)
+	watch := p.mu.gone == nil && (p.mu.line.Len() > 0 || p.mu.announcement.over != nil || p.mu.config.FollowsLog() || p.mu.config.Dedup.Window > 0)
 	switch {
 	case watch == p.mu.watching:
 	case watch:

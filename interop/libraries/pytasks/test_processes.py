@@ -1,6 +1,7 @@
 """`python -m fanfold worker`, with the failures that other systems' process pools are known for."""
 
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -89,6 +90,12 @@ def compute():
     time.sleep(0.5)  # other work, during which the worker checks its leases
     if not current_job().stopped.is_set():
         note("computed")
+
+@tasks.task(queue="q")
+def compute_in_steps():
+    note("steps")
+    for _ in range(6):
+        ctypes.PyDLL(None).sleep(3)
 
 @tasks.task(queue="q")
 async def block_loop():
@@ -576,18 +583,21 @@ class Freezing(Processes):
         self.stop(worker)
 
     def test_a_long_call_that_holds_the_gil_completes_no_job_twice(self):
-        for queue in ("q", "other"):
-            self.client.declare(queue, visibility=12)
-        self.enqueue("hold", "other")
+        self.client.declare("q", visibility=12)
         self.enqueue("compute")
         self.worker()
         self.events("compute", 2)
         self.events("compute", 3)
         self.events("computed")
-        self.write("gate")
         self.broker.await_success("q")
-        self.broker.await_success("other")
-        self.assertEqual([len(self.events(name)) for name in ("computed", "held")], [1, 1])
+        self.assertEqual(len(self.events("computed")), 1)
+
+    def test_short_calls_that_hold_the_gil_do_not_add_up(self):
+        self.client.declare("q", visibility=12)
+        self.enqueue("compute_in_steps")
+        self.worker()
+        self.broker.await_success("q")
+        self.assertEqual(len(self.events("steps")), 1)
 
     def test_a_call_may_hold_the_gil_for_its_own_visibility_timeout(self):
         self.client.declare("q", visibility=60)
@@ -596,6 +606,9 @@ class Freezing(Processes):
         self.worker()
         self.events("hold")
         self.enqueue("compute")
+        self.await_log("to extend the leases")
+        for guard in re.findall(r"process (\d+) has started, to extend", self.log()):
+            os.kill(int(guard), signal.SIGTERM)  # as systemd does to all processes of a service
         self.events("computed")
         self.write("gate")
         self.broker.await_success("q")

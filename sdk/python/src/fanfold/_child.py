@@ -10,6 +10,7 @@ import socket
 import sys
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from ._background import spawn, submit, until
@@ -23,7 +24,7 @@ from ._log import log
 from ._loop_monitor import LoopMonitor
 from ._signals import on_signals, signalled
 from ._supervisor import TICK, UNRESPONSIVE_AFTER, WARN_EVERY, Order, State
-from ._threads import in_thread
+from ._threads import in_thread, start_thread
 from ._wire import FanfoldError, T, text_of
 from ._worker import HANGS_AFTER, Handover, Worker, hangs, observer
 
@@ -42,9 +43,15 @@ def _on_unhandled_signal(number: int, _: object) -> None:
 
 
 def _entry_of(topic: str, lease: Lease) -> Entry:
-    expires_at = lease.confirmed_at + lease.visibility
-    overruns_at = math.inf if lease.verdict else lease.overruns_at
-    return Entry(topic, lease.taken["receipt"], lease.taken["partition"], lease.visibility, expires_at, overruns_at)
+    return Entry(
+        topic,
+        lease.taken["receipt"],
+        lease.taken["partition"],
+        lease.visibility,
+        expires_at=lease.confirmed_at + lease.visibility,
+        overruns_at=math.inf if lease.verdict else lease.overruns_at,
+        is_suspect=lease.has_begun and bool(lease.taken.get("run_alone")),
+    )
 
 
 class WorkerProcess:
@@ -89,6 +96,9 @@ class WorkerProcess:
             return 1
         observer.set(self)
         with on_signals(wanted=True, defers_exit=True):
+            for number in (signal.SIGINT, signal.SIGTERM) if self._guarded else ():
+                signal.signal(number, signal.SIG_IGN)  # the frozen process needs its guard during a shutdown too
+            start_thread("fanfold-pulse", partial(self._ledger.beat, TICK))
             purpose = ", to extend the leases of a frozen process" if self._guarded else ""
             log.info("worker process %d has started%s", os.getpid(), purpose)
             self._report(State.RETIRING if self._handover or self._guarded else State.WORKING)
@@ -132,10 +142,13 @@ class WorkerProcess:
         task.add_done_callback(self._duties.discard)
         return task
 
-    async def _guard(self, entry: Entry) -> None:
-        await until(lambda: any(worker.topic == entry.topic for worker in self._workers))
-        for worker in [worker for worker in self._workers if worker.topic == entry.topic]:
-            await worker.guard(entry)
+    async def _guard(self, ledger: Ledger) -> None:
+        """Runs until the parent kills this process. The other one may thaw for a moment, and take more jobs."""
+        while True:
+            entries = ledger.read()
+            for worker in self._workers:
+                worker.guard([entry for entry in entries if entry.topic == worker.topic])
+            await sleep(TICK)
 
     def _calls(self) -> list[Call]:
         return [call for worker in self._workers for call in worker.calls()]
@@ -186,9 +199,7 @@ class WorkerProcess:
         if self._handover:
             self._stay_for(receive_job(self._handover, self._workers))
         if self._guarded:
-            self._stay_for(sleep(math.inf))  # the parent ends a guard
-            for entry in self._guarded.read():
-                spawn(self._guard(entry))
+            self._stay_for(self._guard(self._guarded))
         while not participants:
             self._report()
             await sleep(TICK)

@@ -122,6 +122,7 @@ class Lease:
         self.confirmed_at = sent_at  # when the last confirmed request was sent; the time-out began later
         self.extend_at = sent_at + self.interval
         self.overruns_at = math.inf  # when the handler exceeds the maximum running time
+        self.has_begun = False  # a handler has it
         self.attempts = 0  # extensions since the last confirmed one
         self.verdict: Verdict | None = None
         # The text and the traceback of the handler's error. They are logged once the verdict is final.
@@ -169,6 +170,7 @@ class Lease:
 
     def begin(self) -> None:
         """Plans an extension for the end of the maximum running time. The broker refuses it, unless that was raised."""
+        self.has_begun = True
         self.overruns_at = monotonic() + self.taken.get("max_running_ms", math.inf) / 1000
         self.extend_at = min(self.extend_at, self.overruns_at)
 

@@ -2,17 +2,20 @@
 
 Each line is one lease, and a later line replaces an earlier one. A zero byte follows the last line. A write makes no
 system call, so it costs little, and does not release the GIL to a task that may keep it.
+The last byte is the process's pulse.
 """
 
 import json
 import mmap
 import os
 import tempfile
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
 SIZE = 64 << 20  # only the pages that are written use memory
+READS = 10
 
 
 class Entry(NamedTuple):
@@ -24,6 +27,7 @@ class Entry(NamedTuple):
     visibility: float
     expires_at: float
     overruns_at: float
+    is_suspect: bool
 
 
 def create_ledger() -> int:
@@ -50,17 +54,37 @@ class Ledger:
         self._write(0, entries)
 
     def _write(self, start: int, entries: Iterable[Entry]) -> None:
-        lines = "".join(json.dumps(entry) + "\n" for entry in entries).encode()[: SIZE - 1 - start]
+        lines = "".join(json.dumps(entry) + "\n" for entry in entries).encode()[: SIZE - 2 - start]
         self._end = start + len(lines)
         self._memory[start : self._end + 1] = lines + b"\0"
 
     def read(self) -> list[Entry]:
+        text = self._text()
+        for _ in range(READS):
+            earlier, text = text, self._text()
+            if text == earlier:  # otherwise the process is writing
+                break
         entries: dict[str, Entry] = {}
-        for line in self._memory[: self._memory.find(b"\0", 0)].splitlines():
-            with suppress(ValueError, TypeError):  # the process has thawed, and is writing this line
+        for line in text.splitlines():
+            with suppress(ValueError, TypeError):  # it was stopped in the middle of a write, or the ledger is full
                 entry = Entry(*json.loads(line))
                 entries[entry.receipt] = entry
         return list(entries.values())
+
+    def _text(self) -> bytes:
+        return self._memory[: self._memory.find(b"\0", 0)]
+
+    def pulse(self) -> int:
+        return self._memory[-1]
+
+    def beat(self, interval: float) -> None:
+        """Changes the pulse forever, which shows that the GIL still changes hands.
+
+        A beat needs the GIL once. A report needs it many times, and may wait for another long call each time.
+        """
+        while True:
+            self._memory[-1] = (self.pulse() + 1) % 256
+            time.sleep(interval)
 
     def close(self) -> None:
         self._memory.close()

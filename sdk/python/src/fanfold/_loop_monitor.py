@@ -9,7 +9,7 @@ from typing import Any
 
 from ._clock import monotonic
 from ._leases import Lease
-from ._signals import is_from_signal
+from ._signals import begin_shutdown, is_from_signal
 from ._supervisor import TICK
 from ._tasks import running_job
 from ._wire import T
@@ -24,7 +24,7 @@ def _finish(main: asyncio.Task[None]) -> None:
             main.get_loop().run_until_complete(main)
         except SystemExit as error:  # the handler that awaits the task gets it too
             if is_from_signal(error):
-                raise
+                begin_shutdown()
     main.result()
 
 

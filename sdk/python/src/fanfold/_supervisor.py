@@ -81,7 +81,8 @@ class Child:
         self.solitude = solitude
         # Times are counted in ticks, so that the time in which the parent is suspended is left out.
         self.age = 0.0
-        self.silent_for = 0.0
+        self.silent_for = 0.0  # since its last report
+        self.frozen_for = 0.0  # since its pulse has last changed
         self.retiring_for = 0.0
         self.suspects: list[int] = []  # the sockets that it has sent for jobs that need a process of their own
         self.signals: list[int] = []  # to forward once it has started, because SIGUSR1 kills until it has a handler
@@ -89,7 +90,7 @@ class Child:
         self._killed = False
         self._worker_id = worker_id
         self._guard: Child | None = None
-        self._has_lost_a_lease = False  # it expired during the present freeze, before the guard was ready
+        self._pulse = 0
         with ExitStack() as ours, ExitStack() as theirs:
             self._socket, peer = socket.socketpair()
             ours.enter_context(self._socket)
@@ -117,6 +118,8 @@ class Child:
         self.age += TICK
         self.silent_for += TICK
         self.retiring_for += TICK * (self.state is State.RETIRING)
+        self.frozen_for = self.frozen_for + TICK if self._ledger.pulse() == self._pulse else 0
+        self._pulse = self._ledger.pulse()
         self._read_reports()
         if status is not None:
             self._close()
@@ -129,16 +132,16 @@ class Child:
         elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
         elif self.silent_for > FROZEN_AFTER or self._guard:
-            self._handle_freeze(self._ledger.read())
+            self._handle_silence(self._ledger.read(), start_time)
         return status
 
-    def _handle_freeze(self, leases: list[Entry]) -> None:
-        self._guard_while_behind(leases)
+    def _handle_silence(self, leases: list[Entry], start_time: float) -> None:
+        self._keep_guard(leases, start_time)
         if self.silent_for <= UNRESPONSIVE_AFTER:
             return
-        # If the child thawed after the loss of a lease, that job would run to its end beside its redelivery.
-        allowed = math.inf if self.is_isolated else max((lease.visibility for lease in leases), default=0)
-        if self.silent_for > allowed or self._has_lost_a_lease:
+        # The jobs take turns with the GIL, and each may hold it for its visibility timeout.
+        allowed = sum(math.inf if lease.is_suspect else lease.visibility for lease in leases)
+        if self.frozen_for > max(allowed, UNRESPONSIVE_AFTER):
             self.kill("is frozen beyond its jobs' visibility timeout; raise that if a call holds the GIL for so long")
         elif any(monotonic() > lease.overruns_at + HANGS_AFTER for lease in leases):
             self.kill("is frozen beyond the maximum running time of a job")
@@ -147,18 +150,23 @@ class Child:
             self.state = State.RETIRING
             self.order(Order.RETIRE)
 
-    def _guard_while_behind(self, leases: list[Entry]) -> None:
+    def has_overstayed(self) -> bool:
+        """Whether it is still alive only because its job is a suspect."""
+        is_frozen = self.frozen_for > UNRESPONSIVE_AFTER
+        return is_frozen and self.frozen_for > sum(lease.visibility for lease in self._ledger.read())
+
+    def _keep_guard(self, leases: list[Entry], start_time: float) -> None:
         """A healthy child extends each lease after a third of its time, so it is behind after half of that time."""
-        now = monotonic()
-        if not any(now > lease.expires_at - lease.visibility / 2 for lease in leases):
+        lead = 2 * start_time if self.silent_for > FROZEN_AFTER else 0
+        if not any(monotonic() > lease.expires_at - max(lease.visibility / 2, lead) for lease in leases):
             self._dismiss_guard()
-            self._has_lost_a_lease = False
             return
+        # A guard that has exited by itself cannot import the application, and another one would fail too.
+        if self._guard and (self._guard.process.poll() or 0) < 0:
+            self._dismiss_guard()
         with suppress(OSError):  # the next poll tries again
             self._guard = self._guard or Child(self._worker_id, {"guarded": self._ledger_file})
             self._guard._read_reports()
-        if not self._guard or self._guard.state is not State.RETIRING or self._guard.process.poll() is not None:
-            self._has_lost_a_lease |= any(now > lease.expires_at for lease in leases)
 
     def _dismiss_guard(self) -> None:
         if self._guard:
@@ -180,6 +188,7 @@ class Child:
                 self.suspects += received[1]
                 self.state = State(max(self.state, *received[0]))
                 self.silent_for = 0
+                self.frozen_for = 0
 
     def order(self, order: Order) -> bool:
         """Sends an order, and returns True, unless the child has it already."""
@@ -300,13 +309,23 @@ class Supervisor:
             has_turn = self._survives_suspects or all(child.age >= max(child.solitude, solitude) for child in pool)
             if has_turn and not is_full and monotonic() > self._start_at:
                 self._start({"handover": suspect}, solitude)
-            elif monotonic() < since + SUSPECT_WAITS:
+            elif (is_full and self._make_room(pool)) or monotonic() < since + SUSPECT_WAITS:
                 continue
             else:
                 with suppress(OSError):  # the sender has given up
                     os.write(suspect, NO_ROOM)
             del self._suspects[suspect]
             os.close(suspect)
+
+    def _make_room(self, isolated: list[Child]) -> bool:
+        """Keeps jobs that freeze for good from holding up healthy suspects, and returns whether it has killed one.
+
+        It spares those that froze first, so that some jobs finish even if all of them hold the GIL for long.
+        """
+        frozen = [child for child in isolated if child.has_overstayed()]
+        if frozen:
+            min(frozen, key=lambda child: child.frozen_for).kill("is frozen, and another suspect needs its place")
+        return bool(frozen)
 
     def _start(self, role: dict[str, int], solitude: float = 0) -> None:
         try:

@@ -488,17 +488,19 @@ class Worker:
         lease = self._leases.add(taken, monotonic(), True, keep_results)
         await self._run_marked(lease, Turn(math.inf))
 
-    async def guard(self, entry: Entry) -> None:
-        """Extends the lease of a frozen process.
+    def guard(self, entries: list[Entry]) -> None:
+        """Makes the leases of a frozen process those that this worker extends.
 
-        It stops before the maximum running time. A later extension would count as an attempt of that job, whereas
-        silence counts as a crash, and the broker then finds the job that is at fault by isolation.
+        It drops a lease before its maximum running time. A later extension would count as an attempt of that job,
+        whereas silence counts as a crash, and the broker then finds the job that is at fault by isolation.
         """
-        taken = {"receipt": entry.receipt, "partition": entry.partition, "visibility_ms": entry.visibility * 1000}
-        lease = self._leases.add(taken, entry.expires_at - entry.visibility, True)
-        lease.is_guarded = True
-        await sleep(entry.overruns_at - FROZEN_AFTER - monotonic())
-        self._leases.held.discard(lease)
+        wanted = {entry.receipt: entry for entry in entries if monotonic() < entry.overruns_at - FROZEN_AFTER}
+        for lease in list(self._leases.held):
+            if not wanted.pop(lease.taken["receipt"], None):
+                self._leases.held.remove(lease)
+        for entry in wanted.values():
+            taken = {"receipt": entry.receipt, "partition": entry.partition, "visibility_ms": entry.visibility * 1000}
+            self._leases.add(taken, entry.expires_at - entry.visibility, True).is_guarded = True
 
     async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:

@@ -61,6 +61,8 @@
 //     A checkpoint then syncs the logs that have records in it, and it is used again.
 //   - If a log cannot be synced, or was aborted, the files with its records stay until its marker
 //     is gone. Others take their place. The log adds no records, so these files are few.
+//   - A round, which is the records that share a sync, first waits briefly for the logs that have
+//     announced a write (wal_gather.go). That changes only which round a record is in.
 //   - If the write-ahead log cannot be written, or its checkpoint is behind, logs sync their own
 //     files.
 //   - Only the last block of a file can be torn. If another one is not valid, or a file is missing,

@@ -116,7 +116,7 @@ type Config struct {
 
 	// SyncAlone has no effect.
 	//
-	// Deprecated: no sync waits for others to come.
+	// Deprecated: the write-ahead log decides which writes share a sync.
 	SyncAlone bool
 
 	// First says where a log begins if Open creates it. Zero means entry 1 at offset 0.

@@ -73,6 +73,8 @@ type wal struct {
 		checking bool // a checkpoint runs
 		paused   time.Time
 		closed   bool
+
+		gathering gathering
 	}
 }
 
@@ -97,7 +99,7 @@ type walRound struct {
 }
 
 // commit reports whether it has made a record durable. If not, the caller syncs its own file. The
-// first caller of a round writes it, as soon as the round before it is done.
+// first caller of a round writes it, once the round before it is done and announced writes have arrived.
 func (w *wal) commit(m *walMember, rec *walRecord) bool {
 	w.mu.Lock()
 	if w.mu.closed || !w.mu.paused.IsZero() && w.s.cfg.Now().Sub(w.mu.paused).Abs() < walPause {
@@ -114,6 +116,7 @@ func (w *wal) commit(m *walMember, rec *walRecord) bool {
 		w.mu.next = r
 	}
 	r.buf, r.members = rec.append(r.buf), append(r.members, m)
+	w.mu.gathering.arrived(m)
 	w.mu.Unlock()
 	if leads {
 		w.lead(r)
@@ -127,6 +130,7 @@ func (w *wal) lead(r *walRound) {
 	defer w.writing.Unlock()
 	defer close(r.done)
 	w.mu.Lock()
+	w.gather()
 	w.mu.next = nil
 	closed := w.mu.closed
 	w.mu.Unlock()
@@ -134,9 +138,11 @@ func (w *wal) lead(r *walRound) {
 		r.err = ErrClosed
 		return
 	}
+	began := time.Now()
 	r.err = w.write(r)
 	failed := r.err != nil && r.err != errWALFull //nolint:errorlint // returned bare
 	w.mu.Lock()
+	w.mu.gathering.roundEnded(r, time.Since(began))
 	first := failed && w.mu.paused.IsZero()
 	if w.mu.paused = (time.Time{}); failed {
 		w.mu.paused = w.s.cfg.Now()

@@ -26,8 +26,9 @@ const (
 // log only appends. So each of its records is right whenever it is replayed, in any order.
 type walMember struct {
 	walMarker
-	wal *wal
-	log *Log
+	wal    *wal
+	log    *Log
+	coming announcement
 }
 
 func (m *walMember) path() string { return filepath.Join(m.log.dir, m.name()) }

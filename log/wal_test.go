@@ -54,6 +54,8 @@ type walRig struct {
 	logs []*Log
 
 	held, failing atomic.Value // string; failing is like held, for writes and syncs that fail
+
+	before atomic.Pointer[func(crashfs.Op)] // if set, it is called before each call on the file system
 }
 
 func withWAL(t *testing.T, logs int, walBytes int64, test func(t *testing.T, r *walRig)) {
@@ -65,6 +67,9 @@ func withWAL(t *testing.T, logs int, walBytes int64, test func(t *testing.T, r *
 		}
 		r.gate = crashfs.NewGate(func(op crashfs.Op) bool { return op.Kind == crashfs.OpSync && has(op, &r.held) })
 		r.fsys = crashfs.NewErrors(r.mem, crashfs.FirstOf(r.gate.Inject, func(op crashfs.Op) error {
+			if before := r.before.Load(); before != nil {
+				(*before)(op)
+			}
 			if op.Kind == crashfs.OpSync && has(op, &r.failing) {
 				return syscall.EIO
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/proctest"
 	"github.com/fanfold/fanfold/internal/testing/simnet"
 	"github.com/fanfold/fanfold/internal/vfs"
+	"github.com/fanfold/fanfold/log"
 	"github.com/fanfold/fanfold/replication/peer"
 )
 
@@ -32,6 +33,8 @@ type testCluster struct {
 	groups  []clusterGroup
 	lag     time.Duration
 	pending uint64
+
+	walBytes int64 // of each node's write-ahead log; 0: there is none
 
 	// real are the nodes' addresses where the network is loopback and the disks
 	// are the machine's; nil: all is in memory.
@@ -171,9 +174,15 @@ func (c *testCluster) start(id int32) *clusterNode {
 		Up:   func(node int32, incarnation uint64) { p.node.PeerUp(node, incarnation) },
 		Down: func(node int32, refused bool) { p.node.PeerDown(node, refused) },
 	})
+	fsys := crashfs.NewErrors(disk, p.disk.inject)
+	var syncer *log.SyncScheduler
+	if c.walBytes > 0 {
+		syncer = log.NewSyncScheduler(log.SyncConfig{FS: fsys, Dir: dir, WALBytes: c.walBytes})
+		c.t.Cleanup(func() { _ = syncer.Close() }) // it fails if the node was killed
+	}
 	var err error
 	p.node, err = OpenNode(NodeConfig{
-		NodeID: id, Router: NewRouter(p.mesh), FS: crashfs.NewErrors(disk, p.disk.inject), Dir: dir,
+		NodeID: id, Router: NewRouter(p.mesh), FS: fsys, Dir: dir, Syncer: syncer,
 		ReplicaLag: c.lag, Logger: quiet, Now: p.host.Now,
 		AliveChanged: func(node int32, alive bool) {
 			p.mu.Lock()

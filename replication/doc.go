@@ -27,7 +27,7 @@
 //   - Transport: router.go for a node, transport*.go for a group, rpc.go for Raft's
 //     requests, group_heartbeats.go and commit_notices.go for what many groups send together.
 //   - A partition's group: group.go, run.go, instance.go, propose.go, store.go, fsm.go,
-//     follow.go, membership.go, votes.go.
+//     announce.go, follow.go, membership.go, votes.go.
 //   - Snapshots: snapshot*.go, settle.go; whole segments for a replica far behind: install*.go.
 //   - The metadata's group: metadata*.go.
 //

@@ -63,7 +63,7 @@ type GroupConfig struct {
 
 	// SyncAlone has no effect.
 	//
-	// Deprecated: no sync waits for others to come.
+	// Deprecated: the write-ahead log decides which writes share a sync.
 	SyncAlone bool
 
 	// InSync, if not nil, is called on the leader with the nodes that are in sync, itself

@@ -99,6 +99,7 @@ func (g *Group) Propose(kind log.Kind, data []byte, term uint64, request any) er
 	if len(g.mu.queue.inRaft) == 0 {
 		g.handOver()
 	}
+	g.announceBacklog()
 	return nil
 }
 
@@ -168,14 +169,14 @@ func (g *Group) commitGoesFirst() bool {
 
 // isLarge reports whether the waiting proposals fill a write by their size or their number.
 func (q *queue) isLarge() bool {
-	if len(q.waiting) >= maxInRaft {
-		return true
-	}
-	bytes := 0
-	for _, p := range q.waiting {
+	return len(q.waiting) >= maxInRaft || proposalBytes(q.waiting) >= overlapBytes
+}
+
+func proposalBytes(proposals []*proposal) (bytes int) {
+	for _, p := range proposals {
 		bytes += len(p.data)
 	}
-	return bytes >= overlapBytes
+	return bytes
 }
 
 // committed gives raft the proposals that waited for a commit, unless they have to wait for another one.
@@ -215,6 +216,9 @@ func (g *Group) handOverNow() {
 	}
 	q := &g.mu.queue
 	n := min(len(q.waiting), maxInRaft-len(q.inRaft), q.room())
+	if n > 0 {
+		g.announce(proposalBytes(q.waiting[:n]))
+	}
 	for _, p := range q.waiting[:n] {
 		q.nextSeq++
 		p.seq = q.nextSeq
@@ -224,6 +228,7 @@ func (g *Group) handOverNow() {
 	rest := copy(q.waiting, q.waiting[n:])
 	clear(q.waiting[rest:])
 	q.waiting = q.waiting[:rest]
+	g.announceBacklog()
 }
 
 // stuck reports whether proposals wait and nothing under way will give them to raft. This

@@ -131,6 +131,8 @@ type segmentTaker interface {
 	fetchesFirst(a *raft.AppendEntriesRequest) bool
 	// rebase makes a begin where this replica's entries do.
 	rebase(a *raft.AppendEntriesRequest)
+	// announceSent reports that raft is about to store entries that a leader sent.
+	announceSent(entries []*raft.Log)
 	// needsDamaged checks the batches of a leader that this replica does not have yet.
 	needsDamaged(from raft.ServerID, batches []*raft.Log) error
 	// unreadable says that a follower needs something that this replica cannot read.

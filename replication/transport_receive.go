@@ -233,6 +233,7 @@ func (t *transport) receiveAppend(m *peer.Message, h rpcHead, r *codec.Reader) e
 			return fmt.Errorf("append request: %w", err)
 		}
 		t.segments.rebase(a)
+		t.segments.announceSent(a.Entries)
 	}
 	t.follow(h.from, a.Term)
 	response, err := t.process(a)

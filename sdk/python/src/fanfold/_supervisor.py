@@ -23,6 +23,7 @@ import sys
 import time
 from contextlib import ExitStack, closing, suppress
 from enum import IntEnum
+from heapq import nlargest
 
 from ._clock import monotonic
 from ._ledger import Entry, Ledger, create_ledger
@@ -36,6 +37,7 @@ SOLITUDE = struct.Struct("f")  # starts a suspect's socket: for how long it shou
 NO_ROOM = b"-"  # the parent's response on that socket if it starts no process
 TICK = 0.1
 UNRESPONSIVE_AFTER = 10.0  # a child is in trouble once it is frozen, or its event loop is blocked, for this long
+MAX_TURNS = 4  # each further job that counted would prolong the wait of the others, if one has frozen for good
 SUSPECT_WAITS = 10.0  # how long a suspect waits for room, before it goes back so that other workers can take it
 WARN_AFTER = 10.0  # how long too few children may be taking jobs before the parent logs it
 WARN_EVERY = 60.0
@@ -140,8 +142,8 @@ class Child:
         if self.silent_for <= UNRESPONSIVE_AFTER:
             return
         # The jobs take turns with the GIL, and each may hold it for its visibility timeout.
-        allowed = sum(math.inf if lease.is_suspect else lease.visibility for lease in leases)
-        if self.frozen_for > max(allowed, UNRESPONSIVE_AFTER):
+        turns = nlargest(MAX_TURNS, (math.inf if lease.is_suspect else lease.visibility for lease in leases))
+        if self.frozen_for > max(sum(turns), UNRESPONSIVE_AFTER):
             self.kill("is frozen beyond its jobs' visibility timeout; raise that if a call holds the GIL for so long")
         elif any(monotonic() > lease.overruns_at + HANGS_AFTER for lease in leases):
             self.kill("is frozen beyond the maximum running time of a job")

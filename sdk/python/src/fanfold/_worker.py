@@ -332,6 +332,8 @@ class Worker:
         return lease is not None and not lease.verdict and not lease.given_up
 
     async def _start(self, leases: list[Lease]) -> None:
+        if self._observer:  # the first of these jobs may freeze the process before the others have started
+            self._observer.note_leases(self.topic, leases)
         # The answer may have waited in a buffer while this process stood still, and the jobs may be another's by now.
         now = monotonic()
         stale = any(now - lease.confirmed_at > lease.visibility for lease in leases)

@@ -339,6 +339,9 @@ func (p *Partition) capProducers() {
 	}
 }
 
+// duplicateSink is a ProduceSink that learns, before its result, that the log already has its batch.
+type duplicateSink interface{ NoteDuplicate() }
+
 // mostDuplicates bounds how often the same batch waits for its commit: a client
 // that gave up one request sends another, for as long as that takes.
 const mostDuplicates = 8
@@ -347,6 +350,9 @@ const mostDuplicates = 8
 // If the first one is still on its way, the answer waits for it. Nobody needs the bytes of the
 // second one.
 func (p *Partition) answerDuplicate(known knownBatch, pd *pending) error {
+	if sink, wants := pd.sink.(duplicateSink); wants {
+		sink.NoteDuplicate()
+	}
 	if first := known.inFlight; first != nil {
 		if len(first.duplicates) == mostDuplicates {
 			return protocol.Errorf(kerr.RequestTimedOut, "the same batch was sent %d times and is not acknowledged yet", 1+mostDuplicates)

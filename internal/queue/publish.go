@@ -34,10 +34,15 @@ const (
 	OriginHeader // of a redrive's copies; a full queue refuses them, also one that would drop its oldest jobs
 )
 
+// earlierBit carries Published.Earlier between nodes, in the byte of the ignored headers.
+const earlierBit = 1 << 7
+
 // Published is the result of Publish.
 type Published struct {
 	Offset  int64   // of the batch's first record
 	Ignored Headers // by a group of the topic
+	// Earlier says that the batch was not stored, because its producer's sequence is that of the batch at Offset.
+	Earlier bool
 }
 
 // Publish appends a record batch to a partition, whichever node leads it, and returns when it is
@@ -54,7 +59,7 @@ func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, bat
 		case err == nil:
 			ignored, err := peercall.Decode(a.Result)
 			if len(ignored) > 0 {
-				return Published{a.BaseOffset, Headers(ignored[0])}, err
+				return Published{a.BaseOffset, Headers(ignored[0] &^ earlierBit), ignored[0]&earlierBit != 0}, err
 			}
 			return Published{Offset: a.BaseOffset}, err
 		case !errors.Is(err, peercall.ErrNotDone):
@@ -204,6 +209,14 @@ func (s *publishSink) Produced(_ int, r partition.ProduceResult) {
 		r.Err = maybeStored(r.Err)
 	}
 	s.done(peercall.PublishAnswer{BaseOffset: r.BaseOffset, Result: peercall.Encode(s.result, r.Err)}, nil)
+}
+
+// NoteDuplicate is called by the partition, before Produced.
+func (s *publishSink) NoteDuplicate() {
+	if s.result == nil {
+		s.result = []byte{0}
+	}
+	s.result[0] |= earlierBit
 }
 
 // SplitsBatches says that a full queue takes no more than fits (sharehub.Splitter).

@@ -199,8 +199,7 @@ type publishing struct {
 	// their originals may have fitted the topic's size limit only when compressed.
 	redriven int64
 
-	producer         *producer // of a RetryToken, or nil
-	refuseWithoutKey error     // the result of messages that have neither a key nor a partition, or nil
+	producer *producer // of a RetryToken, or nil
 }
 
 // assignPartitions returns the indexes of the valid messages by partition, and sets an error in the results of the others.
@@ -221,8 +220,6 @@ func (p *publishing) assignPartitions(withoutKey int32) map[int32][]int {
 			p.results[i].Err = errorf(NotFound, "topic %q has the partitions 0 to %d, and no partition %d", p.topic.Name, partitions-1, number)
 		case m.Delay < 0 || m.Delay > MaxDelay:
 			p.results[i].Err = errDelay
-		case p.refuseWithoutKey != nil && m.Key == nil && m.Partition == nil:
-			p.results[i].Err = p.refuseWithoutKey
 		default:
 			p.results[i].Err = p.checkRetention(m)
 			if p.results[i].Err == nil {
@@ -287,7 +284,11 @@ func (p *publishing) sendAll(ctx context.Context, number int32, indexes []int) {
 				break
 			}
 		}
-		stored, err := p.send(ctx, number, indexes[:n])
+		send := p.send
+		if p.producer != nil {
+			send = p.sendWithToken
+		}
+		stored, err := send(ctx, number, indexes[:n])
 		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
 		full := errors.Is(err, kerr.PolicyViolation)
 		if (ofMessage || full) && n > 1 && p.producer == nil {

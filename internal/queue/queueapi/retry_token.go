@@ -1,9 +1,11 @@
 package queueapi
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -11,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -21,7 +25,8 @@ import (
 //
 // A client raises the number for each new request, and uses a name for one request at a time. A repeat must have the
 // same messages, except that it may leave out those whose result was certain. Such results always cover a whole
-// partition, so a partition gets the same batch again, or none.
+// partition, so a partition gets the same batch again, or none. The partition compares only the number of records, so
+// the gateway checks their contents before it reports them as stored.
 type RetryToken struct {
 	name   string
 	number int16
@@ -47,19 +52,25 @@ const tokenProducerPrefix = 0x7d
 type producer struct {
 	id    int64
 	epoch int16
+
+	reader func(context.Context) jobs.Node // reads the batches of earlier tries
+	// avoided is a partition without a leader, or -1. Its messages are refused at once, so that those without a key
+	// can go to another partition with the next token.
+	avoided int32
 }
+
+var errTokenUsed = errorf(Conflict, "the message is not stored: this retry token, or one with a higher number, was used for other messages; raise its number for each new request")
 
 // producerIn includes the user, so that nobody can suppress another user's messages. It includes the number of
 // partitions, because with more of them a different batch could reach a partition and pass for the repeat.
 func (token RetryToken) producerIn(t *cluster.Topic, c Caller) producer {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", token.name, len(t.Partitions), c.Principal.Name))
 	sum[0] = tokenProducerPrefix
-	return producer{int64(binary.BigEndian.Uint64(sum[:])), token.number}
+	return producer{id: int64(binary.BigEndian.Uint64(sum[:])), epoch: token.number, avoided: -1}
 }
 
 // PublishWithToken is Publish for a request that may be repeated. The messages of a partition succeed or fail together.
-// isRepeat says that an earlier request may have stored them. Their results then have no identity, because the
-// timestamp of that request is not known.
+// isRepeat says that an earlier request may have stored them.
 func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, messages []Message, token RetryToken, isRepeat bool) ([]Published, error) {
 	if _, err := s.enterWith(c, topic, messages); err != nil {
 		return nil, err
@@ -71,16 +82,51 @@ func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, 
 	from := token.producerIn(t, c)
 	// A repeat must choose the same partition, and the next token chooses the next one.
 	withoutKey := int32((from.id + int64(from.epoch)) % int64(len(t.Partitions)))
-	p := publishing{topic: t, messages: messages, producer: &from}
 	if !isRepeat && !s.queues.HasLeader(t.ID, withoutKey) && s.queues.HasLeader(t.ID, s.anyPartition(t)) {
-		p.refuseWithoutKey = classify(protocol.Errorf(kerr.LeaderNotAvailable,
-			"the message is not stored: partition %d has no leader; try again with the next retry token", withoutKey), Unavailable)
+		from.avoided = withoutKey
 	}
-	results, err := s.publishAll(ctx, &p, withoutKey)
-	for i := range results {
-		if isRepeat && !results[i].Duplicate {
-			results[i].Identity.PublishedMillis = 0
+	from.reader = func(ctx context.Context) jobs.Node { return s.Cluster(ctx, Itself(c.Listener)) }
+	return s.publishAll(ctx, &publishing{topic: t, messages: messages, producer: &from}, withoutKey)
+}
+
+// sendWithToken is send for all messages of one partition.
+func (p *publishing) sendWithToken(ctx context.Context, number int32, indexes []int) (queue.Published, error) {
+	if number == p.producer.avoided {
+		return queue.Published{}, protocol.Errorf(kerr.LeaderNotAvailable,
+			"the message is not stored: partition %d has no leader; try again with the next retry token", number)
+	}
+	stored, err := p.send(ctx, number, indexes)
+	switch {
+	case errors.Is(err, kerr.InvalidProducerEpoch), errors.Is(err, kerr.OutOfOrderSequenceNumber):
+		return stored, errTokenUsed
+	case err == nil && stored.Earlier:
+		return stored, p.checkEarlier(ctx, number, stored.Offset, indexes)
+	}
+	return stored, err
+}
+
+// checkEarlier compares messages with the batch that an earlier try has stored, and gives their results its timestamp.
+// Headers are left out, because a proxy may add a new trace to each try.
+func (p *publishing) checkEarlier(ctx context.Context, number int32, first int64, indexes []int) error {
+	ctx, release := context.WithCancel(ctx)
+	defer release()
+	log := &jobs.Log{Topic: p.topic.Name, ID: p.topic.ID}
+	batch, err := p.producer.reader(ctx).Read(ctx, jobs.Fetch{Log: log, Partition: number, Offset: first, Bytes: 1})
+	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) {
+		return protocol.Errorf(kerr.RequestTimedOut, "an earlier try is stored, but cannot be read: %v; send it again with the same retry token", err)
+	}
+	for _, index := range indexes {
+		p.results[index].Identity.PublishedMillis = 0 // unknown, if its record has been deleted
+	}
+	for _, r := range batch.Records {
+		if r.Offset < first || r.Offset >= first+int64(len(indexes)) {
+			continue
 		}
+		index := indexes[r.Offset-first]
+		if m := &p.messages[index]; !bytes.Equal(r.Key, m.Key) || !bytes.Equal(r.Value, m.Value) {
+			return errTokenUsed
+		}
+		p.results[index].Identity.PublishedMillis = r.Timestamp.UnixMilli()
 	}
-	return results, err
+	return nil
 }

@@ -31,6 +31,7 @@ type answer struct {
 	Queues                 []answer
 	OK, Paused, Duplicate  bool
 	Topic, Group, Job      string
+	Identity               string
 	Partition              int32
 	Offset                 int64
 	Ready, Locked, Limited int64

@@ -5,9 +5,12 @@ package gateways_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/testing/crashfs"
 )
 
 func TestTakeTellsTheTimeOut(t *testing.T) {
@@ -56,19 +59,51 @@ func TestRepeatWithATokenStoresNothingTwice(t *testing.T) {
 		s.losePower()
 		for node := range s.Nodes {
 			for i, again := range s.publishWithToken(node+1, "?repeat=9s", 0, messages, http.StatusOK) {
-				if again.Job != first[i].Job || again.Duplicate {
+				if again.Job != first[i].Job || again.Identity != first[i].Identity || again.Duplicate {
 					t.Errorf("message %d is job %s, and its repeat is %+v", i, first[i].Job, again)
 				}
 			}
 		}
 		// Another batch must not pass for the repeat, and the next number ends the earlier ones.
 		s.publishWithToken(1, "", 1, `{"value":"f","key":"1"},{"value":"g","key":"1"}`, http.StatusOK)
-		s.publishWithToken(2, "?repeat=1s", 1, `{"value":"g","key":"1"}`, http.StatusServiceUnavailable)
-		s.publishWithToken(2, "?repeat=1s", 0, `{"value":"b","key":"1"}`, http.StatusServiceUnavailable)
+		s.publishWithToken(2, "?repeat=1s", 1, `{"value":"g","key":"1"}`, http.StatusConflict)
+		s.publishWithToken(2, "", 1, `{"value":"f","key":"1"},{"value":"other","key":"1"}`, http.StatusConflict)
+		s.publishWithToken(2, "?repeat=1s", 0, `{"value":"b","key":"1"}`, http.StatusConflict)
 		s.publishWithToken(3, "?repeat=1s", 2, `{"value":"h"}`, http.StatusOK) // its first request never arrived
 		s.publishWithToken(1, "", 32768, `{"value":"i"}`, http.StatusBadRequest)
 		if ready := s.want(1, "GET /v1/queues/q", "", http.StatusOK).Ready; ready != 8 {
 			t.Errorf("%d jobs are ready, want 8", ready)
+		}
+	})
+}
+
+// If a partition stored only the messages with a key, the repeat of the others would pass for that batch.
+func TestTokenStoresAllMessagesOfAPartitionOrNone(t *testing.T) {
+	withAPI(t, 3, `{"partitions":3,"replicas":1}`, func(s *apiRig) {
+		const messages = `{"messages":[{"value":"anywhere"},{"value":"a","partition":0},{"value":"b","partition":1},{"value":"c","partition":2}]}`
+		refusals := 0
+		for number := range 3 { // each token chooses another partition for the first message
+			s.Node(3).Kill(crashfs.DropAll, true)
+			s.Pass(10 * time.Second)
+			var a answer
+			var publishing sync.WaitGroup
+			publishing.Go(func() {
+				if _, err := s.client.Call(s.T.Context(), 1, http.MethodPost, "/v1/topics/q/batch", []byte(messages), &a,
+					"Fanfold-Retry-Token", fmt.Sprint("0123456789abcdef.", number)); err != nil {
+					s.T.Error(err)
+				}
+			})
+			s.Pass(time.Second)
+			s.Mend()
+			publishing.Wait()
+			refused := len(slices.DeleteFunc(a.Results, func(r answer) bool { return r.OK }))
+			if refused != 0 && refused != 2 {
+				s.T.Errorf("token %d: %d messages are refused, want both of a partition or none", number, refused)
+			}
+			refusals += refused
+		}
+		if refusals == 0 {
+			s.T.Error("no token has chosen the partition without a leader")
 		}
 	})
 }

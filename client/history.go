@@ -39,6 +39,17 @@ type AttemptError struct {
 	Stack   string
 }
 
+// hasUnreportedAttempt reports whether an attempt since the last redrive has counted without its worker's verdict.
+func (h *History) hasUnreportedAttempt() (found bool) {
+	if h == nil {
+		return false
+	}
+	for _, a := range h.Attempts {
+		found = !a.Redriven && (found || a.Counted && (a.Outcome == "timed_out" || a.Outcome == "worker_lost"))
+	}
+	return found
+}
+
 func historyOf(w *queuewire.History) *History {
 	if w == nil {
 		return nil

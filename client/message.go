@@ -64,15 +64,15 @@ type incoming struct {
 	source  source
 	at      int64 // the offset
 	tries   int32
-	state   atomic.Uint32  // one of the constants
-	result  *pendingResult // nil: its queue keeps no results
-	retries *ownRetries    // of its task; nil: it has none
-	said    *verdict       // nil: accept without a result. It is set in the state deciding, and read from decided on
-	kept    time.Duration  // the end of a lock that was extended by itself, from when the message came; guarded by the source
-	delay   *byte          // where the value of its header fanfold.deliver.after begins; nil: it came without
-	undone  atomic.Uint32  // 1 after AckWith has failed, or if it was released or rejected after it was lost
-	hadID   bool           // it came with an ID
-	urgent  bool           // it came with a priority above 0
+	state   atomic.Uint32              // one of the constants
+	result  *pendingResult             // nil: its queue keeps no results
+	retries atomic.Pointer[ownRetries] // of its task; nil: it has none
+	said    *verdict                   // nil: accept without a result. It is set in the state deciding, and read from decided on
+	kept    time.Duration              // the end of a lock that was extended by itself, from when the message came; guarded by the source
+	delay   *byte                      // where the value of its header fanfold.deliver.after begins; nil: it came without
+	undone  atomic.Uint32              // 1 after AckWith has failed, or if it was released or rejected after it was lost
+	hadID   bool                       // it came with an ID
+	urgent  bool                       // it came with a priority above 0
 
 	unsnoozed bool          // its snooze was sent as a release; guarded by the source
 	stop      atomic.Uint32 // an index in stops

@@ -244,7 +244,7 @@ func (c *Client) failIfHung(o *Options, batch ...*Message) *time.Timer {
 	return time.AfterFunc(o.Timeout+min(stopWithin, math.MaxInt64-o.Timeout), func() {
 		c.log.Error("a handler ignores Options.Timeout; until it returns, the worker has one handler fewer", "message", batch[0])
 		for _, m := range batch {
-			m.in.giveUp(verdict{kind: release, delay: o.Backoff(m.Attempt()), reason: "the handler has exceeded Options.Timeout, and has not returned"})
+			m.in.giveUp(m.retried(verdict{kind: release, reason: "the handler has exceeded Options.Timeout, and has not returned"}, o))
 		}
 	})
 }
@@ -318,7 +318,7 @@ func (c *Client) conclude(ctx context.Context, m *Message, err error, o *Options
 // retried returns the verdict for a failure that counts as an attempt.
 func (m *Message) retried(failure verdict, o *Options) verdict {
 	switch {
-	case m.in.retries.isLast(m.Attempt()):
+	case m.in.retries.Load().isLast(m.Attempt()):
 		failure.kind = reject
 		failure.delay = 0
 	case failure.delay <= 0:
@@ -328,7 +328,7 @@ func (m *Message) retried(failure verdict, o *Options) verdict {
 }
 
 func (m *Message) backoff(o *Options) time.Duration {
-	if r := m.in.retries; r != nil && r.backoff != nil {
+	if r := m.in.retries.Load(); r != nil && r.backoff != nil {
 		return r.backoff(m.Attempt())
 	}
 	return o.Backoff(m.Attempt())
@@ -339,6 +339,8 @@ func (m *Message) backoff(o *Options) time.Duration {
 func (c *Client) logFailure(m *Message, v verdict, err error) {
 	_, logged := err.(*panicked)
 	switch task := taskOf(m); {
+	case task != "" && errors.Is(m.in.stopped(), ErrRanTooLong):
+		c.log.Error("a task has failed", "task", task, "cause", ErrRanTooLong, "message", m)
 	case task != "" && v.delay != interrupted && v.kind != snooze && m.in.stopped() == nil:
 		c.log.Error("a task has failed", "task", task, "cause", err, "rejected", v.kind == reject, "message", m)
 	case v.kind == reject:

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -218,6 +219,44 @@ func TestTasksHaveTheirOwnRetriesAndQueues(t *testing.T) {
 		if len(job.History.Attempts) != attempts {
 			t.Errorf("job %s has ended as %+v, want %d attempts", name, job, attempts)
 		}
+	}
+}
+
+// The older worker lacks the task, so its failure must not use up the task's only attempt. A timeout does.
+func TestOnlyAttemptSurvivesAnOlderWorker(t *testing.T) {
+	t.Parallel()
+	c := fanfoldtest.Start(t).Client()
+	must(t, c.CreateQueue(t.Context(), "q", client.QueueOptions{MaxDeliveries: 9, Backoff: time.Millisecond, MaxRunningTime: time.Second}))
+	tasks := client.NewTasks(c, client.TasksConfig{})
+	once := client.Task[Email]{Name: "once", Queue: "q", MaxAttempts: 1}
+	var runs atomic.Int32
+	once.Handle(tasks, func(ctx context.Context, _ Email, _ *client.Message) error {
+		runs.Add(1)
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	likeOlderWorker := func(next client.Handler) client.Handler {
+		return func(ctx context.Context, m *client.Message) error {
+			if m.Attempt() == 1 {
+				return client.ErrUnknownTask
+			}
+			return next(ctx, m)
+		}
+	}
+	job, err := once.Enqueue(t.Context(), tasks, Email{})
+	must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	var working sync.WaitGroup
+	working.Go(func() {
+		if err := tasks.Work(ctx, client.Options{Middleware: []client.Middleware{likeOlderWorker}}); err != nil {
+			t.Error(err)
+		}
+	})
+	_, err = c.Jobs("").Wait(t.Context(), job.Name)
+	stop()
+	working.Wait()
+	if !errors.Is(err, client.ErrJobDead) || runs.Load() != 1 {
+		t.Errorf("the task has run %d times, and has ended with %v", runs.Load(), err)
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // These errors fail an attempt like any other, so the job is retried, and survives a rolling deploy.
@@ -34,12 +36,12 @@ func (t Task[Args]) Handle(tasks *Tasks, handler func(ctx context.Context, args 
 	}
 	retries := &ownRetries{t.MaxAttempts, t.Backoff}
 	tasks.register(t.Name, t.Queue, retries, func(ctx context.Context, m *Message) error {
-		if retries.isLast(m.Attempt() - 1) { // the last attempt has crashed or hung, so no worker could reject the job
-			return Reject(fmt.Errorf("the task's MaxAttempts is %d, and the last attempt reported no result", t.MaxAttempts))
-		}
 		var args Args
 		if err := decodeArguments(m.Value, &args); err != nil {
 			return invalidArguments(t.Name, err)
+		}
+		if err := retries.begin(ctx, tasks.client, m); err != nil {
+			return err
 		}
 		return handler(ctx, args, m)
 	})
@@ -53,6 +55,28 @@ type ownRetries struct {
 
 func (r *ownRetries) isLast(attempt int) bool {
 	return r != nil && r.maxAttempts > 0 && attempt >= r.maxAttempts
+}
+
+// begin applies the retries to a job that is about to run.
+//
+// A worker rejects a job when its last attempt fails, but cannot if that attempt crashes or hangs. The job may also be
+// beyond its limit without having run, because older workers did not know the task. Its history tells which it is.
+func (r *ownRetries) begin(ctx context.Context, c *Client, m *Message) error {
+	if m.in == nil { // middleware has passed on a message of its own
+		return nil
+	}
+	if r.isLast(m.Attempt() - 1) {
+		name := queuewire.JobName{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}
+		job, err := c.Jobs("").Get(ctx, name.String())
+		if err != nil {
+			return fmt.Errorf("find out whether the task has attempts left: %w", err)
+		}
+		if job.History.hasUnreportedAttempt() {
+			return Reject(fmt.Errorf("the task's MaxAttempts is %d, and an attempt has crashed or timed out", r.maxAttempts))
+		}
+	}
+	m.in.retries.Store(r)
+	return nil
 }
 
 type handledTask struct {
@@ -82,9 +106,6 @@ func (ts *Tasks) dispatcher() (Handler, []string) {
 	return func(ctx context.Context, m *Message) error {
 		name := taskOf(m)
 		if task, known := handlers[name]; known {
-			if m.in != nil { // middleware may have passed on a message of its own
-				m.in.retries = task.retries
-			}
 			return task.handler(ctx, m)
 		}
 		if name == "" {

@@ -11,7 +11,7 @@ from datetime import date
 from unittest import mock
 
 import psycopg
-from fanfold import AsyncFanfold, Fanfold, FanfoldError, Tasks, current_job
+from fanfold import AsyncFanfold, Fanfold, FanfoldError, Tasks, UnknownTask, current_job
 from pydantic import BaseModel
 from rig import BINARY, LIMIT, Rig
 
@@ -232,6 +232,26 @@ class OwnSettings(InProcess):
             self.soon(lambda: self.client.job(patient.name).state == "delayed")
         self.assertEqual(sorted(self.ran), ["once", "patient", "thrice", "thrice", "thrice"])
         self.assertEqual([record.levelname for record in logs.records], ["ERROR"] * 5)
+
+    def test_an_older_worker_does_not_use_up_the_only_attempt_but_a_timeout_does(self):
+        def like_older_worker(job, call_next):
+            if job.attempt == 1:
+                raise UnknownTask("once")
+            return call_next()
+
+        tasks = Tasks(
+            self.client, middleware=[like_older_worker], queues={"q": {"backoff": 0.01, "max_running_time": 1}}
+        )
+
+        @tasks.task(queue="q", max_attempts=1)
+        def once():
+            self.ran.append(current_job().attempt)
+            current_job().stopped.wait(LIMIT)
+
+        once.enqueue()
+        self.work(tasks)
+        self.assertIn("crashed or timed out", self.broker.dead_letters("q", 1)[0].reason)
+        self.assertEqual(self.ran, [2])
 
     def test_a_call_chooses_its_queue(self):
         tasks, bill = self.application(extra_queues=["bulk"])

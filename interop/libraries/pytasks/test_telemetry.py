@@ -118,6 +118,7 @@ class Sentry(Working):
         names: dict[str, Any] = {}
         exec(program, names)
         sentry_sdk.init("http://key@127.0.0.1:1/1", transport=Memory)
+        sentry_sdk.set_tag("service", "shop")
         tasks = Tasks(self.client, on_failure=names["report"], queues={"slow": {"max_running_time": 1}})
 
         errors = [Snooze(0.01), KeyError("tray"), KeyError("tray")]
@@ -128,6 +129,7 @@ class Sentry(Working):
 
         @tasks.task(queue="q")
         async def hopeless() -> None:
+            sentry_sdk.set_user({"id": "ada"})
             raise Reject("no such customer")
 
         @tasks.task(queue="slow", max_attempts=1)
@@ -143,4 +145,6 @@ class Sentry(Working):
         reported = [(event["tags"]["task"], event["exception"]["values"][-1]["type"]) for event in events]
         expected = [("flaky", "KeyError"), ("flaky", "KeyError"), ("hopeless", "Reject"), ("slow", "FanfoldError")]
         self.assertEqual(sorted(reported), expected)
+        self.assertEqual([event["tags"]["task"] for event in events if event.get("user")], ["hopeless"])
+        self.assertEqual({event["tags"]["service"] for event in events}, {"shop"})
         self.assertEqual(sorted(re.findall(r"of task '(\w+)'", "".join(logs.output))), [task for task, _ in expected])

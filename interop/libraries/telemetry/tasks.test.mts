@@ -1,5 +1,6 @@
 // Tasks under the real SDKs of OpenTelemetry and Sentry, which export to memory. setup.sh compiles this file.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { createRequire, syncBuiltinESMExports } from "node:module";
 import { after, test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -9,7 +10,7 @@ import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { HttpInstrumentation } from "@opentelemetry/instrumentation-http";
 import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import * as Sentry from "@sentry/node";
-import { Fanfold, Reject, Snooze, Tasks, publishTx, type WorkOptions } from "fanfold";
+import { Fanfold, Reject, Snooze, Tasks, UnknownTask, publishTx, type Job, type WorkOptions } from "fanfold";
 import { runTasks, startBroker } from "fanfold/testing";
 
 const exporter = new InMemorySpanExporter();
@@ -80,7 +81,7 @@ test("each counted failure reaches Sentry and the log once, within its task's at
     defaultIntegrations: false,
     sendClientReports: false,
     beforeSend: (event) => {
-      reported.push(`${String(event.tags?.task)} ${event.exception?.values?.at(-1)?.type}`);
+      reported.push(`${String(event.tags?.task)} ${event.exception?.values?.at(-1)?.type} ${event.user?.id ?? "nobody"}`);
       return null;
     },
   });
@@ -92,19 +93,43 @@ test("each counted failure reaches Sentry and the log once, within its task's at
     throw errors.shift();
   });
   const hopeless = tasks.define("hopeless", { queue: "failing" }).handle(() => {
+    Sentry.setUser({ id: "ada" });
     throw new Reject("no such customer");
   });
   await assert.rejects(flaky.using({ queue: "blk" }).enqueue({}), /extraQueues/);
   await flaky.using({ queue: "bulk" }).enqueue({});
   await hopeless.enqueue({});
-  work(t, tasks, { onFailure: (job, error) => Sentry.captureException(error, { tags: { task: job.headers["fanfold.task"], job: job.name } }) });
+  const scopes = new WeakMap<Job, Sentry.Scope>(); // as in docs/guides/workers.md
+  work(t, tasks, {
+    middleware: [
+      (job, next) =>
+        Sentry.withIsolationScope((scope) => {
+          scopes.set(job, scope.setTags({ task: job.headers["fanfold.task"], job: job.name }));
+          return next();
+        }),
+    ],
+    onFailure: (job, error) => Sentry.withIsolationScope(scopes.get(job), () => Sentry.captureException(error)),
+  });
   await broker.deadLetters("bulk", 1);
   await broker.deadLetters("failing", 1);
   await Sentry.flush();
-  assert.deepEqual(reported.sort(), ["flaky RangeError", "flaky RangeError", "hopeless Reject"]);
+  assert.deepEqual(reported.sort(), ["flaky RangeError nobody", "flaky RangeError nobody", "hopeless Reject ada"]);
   assert.deepEqual(logged.sort(), ["flaky", "flaky", "hopeless"]);
   const statuses = (await spansNamed("process bulk")).map((span) => span.status.code);
   assert.deepEqual(statuses, [SpanStatusCode.UNSET, SpanStatusCode.ERROR, SpanStatusCode.ERROR]);
+});
+
+test("an older worker does not use up the only attempt, but a timeout does", async (t) => {
+  const tasks = new Tasks(broker.client, { queues: { deploy: { backoff: 10, maxRunningTime: 1000 } } });
+  const attempts: number[] = [];
+  const task = tasks.define("once", { queue: "deploy", maxAttempts: 1 }).handle(async (_, job) => {
+    attempts.push(job.attempt);
+    await once(job.signal, "abort");
+  });
+  await task.enqueue({});
+  work(t, tasks, { middleware: [(job, next) => (job.attempt === 1 ? Promise.reject(new UnknownTask("once")) : next())] });
+  assert.match((await broker.deadLetters("deploy", 1))[0]!.reason, /crashed or timed out/);
+  assert.deepEqual(attempts, [2]);
 });
 
 test("runTasks runs jobs, and those that they enqueue, through the middleware", async () => {

@@ -37,6 +37,15 @@ class ClientTest(FakeNodes):
         self.assertEqual(tokens, [None, f"{name}.0", f"{name}.0", f"{name}.0", f"{name}.1"])
         self.assertEqual(["repeat" in call for call in self.calls], [False, False, True, True, False])
 
+    def test_a_batch_that_no_try_can_store_is_split(self):
+        refusal = {"error": problem(413, "too_large")}
+        stored = {**OK, "level": 15}
+        answers = iter([stored, problem(503, "unavailable"), {"results": [refusal] * 2, "level": 15}, stored, stored])
+        queue = self.fake(lambda _: next(answers))
+        queue.publish("q", "first")
+        queue.publish_batch("q", map(Message, "ab"))
+        self.assertEqual([len(call["messages"]) for call in self.calls], [1, 2, 2, 1, 1])
+
     def test_a_bad_message_fails_alone(self):
         queue = self.fake(lambda call: problem(400, "invalid") if "bad" in str(call["messages"]) else OK)
         with self.assertRaises(BatchError) as raised:

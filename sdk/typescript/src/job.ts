@@ -82,7 +82,7 @@ export interface Job<T = unknown> {
 /** The parts of a lease that a job uses. */
 interface JobLease extends Pick<Job, "signal" | "shutdown"> {
   result: PendingResult | undefined;
-  ownRetries: ((failure: Verdict) => Verdict) | undefined;
+  ownRetries: ((attempt: number, failure: Verdict) => Verdict) | undefined;
   warnOfNoResults(): void;
 }
 
@@ -138,7 +138,7 @@ export class Delivery<T> implements Job<T> {
     return (value) => (this.#lease.result ? this.#lease.result.setValue(value) : this.#lease.warnOfNoResults());
   }
 
-  static setOwnRetries(job: Job, ownRetries: (failure: Verdict) => Verdict): void {
+  static setOwnRetries(job: Job, ownRetries: (attempt: number, failure: Verdict) => Verdict): void {
     if (#lease in job) job.#lease.ownRetries = ownRetries;
   }
 

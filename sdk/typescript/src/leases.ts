@@ -6,6 +6,8 @@ import { backoff, within } from "./timers.js";
 import type { Transport } from "./transport.js";
 import { MAX_BATCH, TASK_HEADER, duration, errorOf, type Result, type Taken } from "./wire.js";
 
+const taskOf = (taken: Taken) => taken.headers?.findLast(({ key }) => key === TASK_HEADER)?.value;
+
 const TICK_MS = 50;
 const SHORTEST_VISIBILITY_MS = 1000;
 /** A new leader keeps a lease for this time, however short the time-out is. */
@@ -65,7 +67,7 @@ export class Lease {
   /** The text of the handler's error. It is logged once the verdict is final. */
   failure: string | undefined;
   /** Changes a nack that counts as an attempt. */
-  ownRetries: ((failure: Verdict) => Verdict) | undefined;
+  ownRetries: ((attempt: number, failure: Verdict) => Verdict) | undefined;
   /** The program's hook, until it has been called. */
   onFailure: ((error: unknown) => void) | undefined;
   /** Why a broker or a shutdown has ended the job. */
@@ -211,7 +213,8 @@ export class Leases {
 
   #abort(lease: Lease, reason: FanfoldError): void {
     if (lease.verdict || lease.controller.signal.aborted) return;
-    this.transport.warn(`job ${lease.taken.job} must stop: ${reason.message}`);
+    if (reason.code === "ran_too_long" && taskOf(lease.taken)) this.#logFailure(lease.taken, reason.message, false);
+    else this.transport.warn(`job ${lease.taken.job} must stop: ${reason.message}`);
     lease.stoppedAt = performance.now();
     if (reason.code === "ran_too_long") lease.reportFailure(reason); // its handler may never return
     lease.controller.abort(reason);
@@ -255,16 +258,16 @@ export class Leases {
   #enqueue(lease: Lease): void {
     if (lease.failure !== undefined && lease.verdict) {
       const { action, interrupted } = lease.verdict;
-      this.#logFailure(lease, interrupted);
-      if (lease.ownRetries && action === "nack" && !interrupted) lease.verdict = lease.ownRetries(lease.verdict);
+      this.#logFailure(lease.taken, lease.failure, interrupted);
+      if (lease.ownRetries && action === "nack" && !interrupted) lease.verdict = lease.ownRetries(lease.taken.attempt ?? lease.taken.deliveries, lease.verdict);
     }
     if (lease.lost && lease.verdict !== ACK) this.held.delete(lease);
     else this.#unsent.push(lease);
   }
 
   /** Error trackers and alerts usually react only to errors, so a task's failure is logged as one. */
-  #logFailure({ taken, failure }: Lease, interrupted: boolean | undefined): void {
-    const task = taken.headers?.findLast(({ key }) => key === TASK_HEADER)?.value;
+  #logFailure(taken: Taken, failure: string, interrupted: boolean | undefined): void {
+    const task = taskOf(taken);
     const subject = task ? `job ${taken.job} of task ${JSON.stringify(task.slice(0, 200))}` : `job ${taken.job}`;
     const text = `${subject} ${interrupted ? "is interrupted by the shutdown" : "has failed"} at delivery ${taken.deliveries}: ${failure}`;
     if (task && !interrupted) this.transport.error(text);

@@ -65,8 +65,9 @@ interface Response {
 const MAX_BYTES = 1_000_000;
 /** Enough for all the requests that a frozen node can hold until they time out. */
 const MAX_REQUESTS = 64;
+const OF_CONTENT = ["invalid", "too_large"];
 /** These refusals of several messages may be due to only one. */
-const OF_ONE_MESSAGE = ["invalid", "too_large", "queue_full"];
+const OF_ONE_MESSAGE = [...OF_CONTENT, "queue_full"];
 
 /**
  * The messages on their way to one topic. There is one request at a time, so they keep their order,
@@ -257,9 +258,11 @@ export class Outbox {
       message.request = undefined;
       const problem = answer instanceof FanfoldError ? undefined : answer.results[i]!.error;
       const error = answer instanceof FanfoldError ? answer : problem && errorOf(problem);
-      // With a token, the messages of a partition are refused together.
-      const isShared = batch.length > 1 && (message.token || answer instanceof FanfoldError);
       if (error?.code === "uncertain") message.doubt = error;
+      // The broker has refused the earlier tries for the same reason.
+      else if (problem && error && message.token && OF_CONTENT.includes(error.code)) delete message.doubt;
+      // With a token, the messages of a partition are refused together. While they are in doubt, the batch must stay as it is.
+      const isShared = batch.length > 1 && (message.token ? !message.doubt : answer instanceof FanfoldError);
       if (!this.#pending.has(message)) message.stored ||= !error;
       else if (error && isShared && OF_ONE_MESSAGE.includes(error.code)) message.alone = true;
       else if (answer instanceof FanfoldError) this.#failed(message, answer);

@@ -13,7 +13,7 @@ import { onShutdown } from "./signals.js";
 import { argumentsOf, encodeArguments, readValue, type Parse } from "./task-arguments.js";
 import { RECORDED, handleOf, type Enqueued } from "./task-handles.js";
 import { creationBody, ensureQueue, warnOfShortRetries, type TaskQueueOptions } from "./task-queues.js";
-import { beginAttempt, checkRetries, type RetryOptions } from "./task-retries.js";
+import { beginAttempt, checkRetries, rejectIfUsedUp, type RetryOptions } from "./task-retries.js";
 import type { OrmTransaction, Transaction } from "./transactions.js";
 import type { Transport } from "./transport.js";
 import { splitRef, type Waits } from "./waits.js";
@@ -224,9 +224,17 @@ export class Tasks {
     if (!name) throw new NotATask();
     const { handler, parse, retries = {} } = this.#definitions.get(name) ?? {};
     if (!handler) throw new UnknownTask(name);
-    beginAttempt(job, retries);
-    const returned = handler(argumentsOf(name, job.data, parse), job);
-    return Delivery.keepsResult(job) ? keepResult(job, returned) : returned;
+    const args = argumentsOf(name, job.data, parse);
+    const run = () => {
+      beginAttempt(job, retries);
+      const returned = handler(args, job);
+      return Delivery.keepsResult(job) ? keepResult(job, returned) : returned;
+    };
+    if (job.attempt <= (retries.maxAttempts ?? Infinity)) return run();
+    return this.#client.job(job.name).then(({ history }) => {
+      rejectIfUsedUp(history, retries);
+      return run();
+    });
   }
 
   #hasQueue(queue: string): boolean {

@@ -311,7 +311,8 @@ export class Worker<T> implements Participant {
       if (hangsAlone && 2 * hanging >= this.#concurrency) {
         // One job must not take all handlers away from the others.
         const message = `earlier attempts of this job still hang in ${hanging} of this worker's ${this.#concurrency} handlers`;
-        this.transport.warn(`job ${lease.taken.job} has failed at delivery ${lease.taken.deliveries}: ${message}`);
+        lease.failure = message;
+        lease.ownRetries = earlier[0]!.ownRetries;
         this.#leases.answer(lease, verdictOf(new FanfoldError("stuck", message), undefined));
       } else if (lease.taken.run_alone && this.#mustWait([lease])) {
         // The job only waits for its earlier attempt, which needs no pause. The report starts its running time.
@@ -535,7 +536,6 @@ export class Worker<T> implements Participant {
     if (!hasFailed && stop.code === "lease_ended" && !lease.ranTooLong) {
       this.transport.warn(`job ${lease.taken.job} is not acknowledged, because its handler has used job.signal and may have returned early`);
     }
-    if (stop.code === "ran_too_long") lease.failure = stop.message;
     this.#leases.answer(lease, verdictAfterStop(stop, error));
   }
 

@@ -12,12 +12,12 @@ from typing import Any
 
 from ._background import Mailbox, spawn
 from ._clock import monotonic
-from ._flask import scope_for_jobs
 from ._job import Job, choice_of, verdict_after_stop, verdict_of
 from ._leases import ACK, Lease, Verdict
 from ._log import log
 from ._middleware import check_middleware, is_async, run_async, run_plain
 from ._options import Decode, Middleware, OnFailure
+from ._scopes import flask_scope, sentry_scope
 from ._spans import processing
 from ._threads import Loop, start_thread
 from ._wire import leaves_of, text_of
@@ -108,11 +108,11 @@ class Call:
         if not choice_of(error):
             self.ordinary_errors.add(lease)
         if choice_of(error) != "Snooze":
+            lease.failure = (text_of(error), None if choice_of(error) else error)
             self._report(lease, error)
 
     def _report(self, lease: Lease, error: BaseException) -> None:
         """The hook runs in the handler's thread and context, where an error tracker finds the job's breadcrumbs."""
-        lease.failure = (text_of(error), None if choice_of(error) else error)
         counts = lease.ran_too_long or choice_of(error) or not lease.shutdown
         job = next((job for job, its in self.jobs.items() if its is lease), None)
         hook, self.on_failure = self.on_failure, None
@@ -126,7 +126,6 @@ class Call:
         """Reports a handler that may never return. It blocks like the hook, so it needs a thread of its own."""
         lease = self.leases[0]
         if lease.ran_too_long and lease.given_up:
-            log.error("job %s of task %r hangs: %s", lease.name, lease.task, lease.given_up)
             self._report(lease, lease.given_up)
 
     def cancel_if_stopped(self) -> None:
@@ -214,7 +213,8 @@ class Handlers:
         self._owns_loop = loop is None
         self._loop_lock = threading.Lock()
         self._context = context
-        self._scope = scope_for_jobs()
+        self._scope = flask_scope()
+        self._error_scope = sentry_scope()  # it also covers on_failure
         self._ended = ended
         self._on_failure = on_failure
         self._to_loop = Mailbox(loop, self._start_task) if loop and is_async(handler) else None
@@ -257,14 +257,15 @@ class Handlers:
             self._ended(call)
 
     def _handle_plain(self, call: Call) -> None:
-        try:
-            if call.begin(self._decode):
-                argument = self._argument_of(call)
-                with processing(list(call.jobs)), self._scope():
-                    result = run_plain(self._middleware, argument, partial(self._invoke_plain, call, argument))
-                call.end(result, self._batches)
-        except BaseException as error:
-            call.end(error, self._batches)
+        with self._error_scope():
+            try:
+                if call.begin(self._decode):
+                    argument = self._argument_of(call)
+                    with processing(list(call.jobs)), self._scope():
+                        result = run_plain(self._middleware, argument, partial(self._invoke_plain, call, argument))
+                    call.end(result, self._batches)
+            except BaseException as error:
+                call.end(error, self._batches)
 
     def _invoke_plain(self, call: Call, argument: object) -> object:
         result = self._handler(argument)
@@ -282,14 +283,15 @@ class Handlers:
         task.add_done_callback(lambda _: self._ended(call))
 
     async def _handle_async(self, call: Call) -> None:
-        try:
-            if call.begin(self._decode):
-                argument = self._argument_of(call)
-                with processing(list(call.jobs)), self._scope():
-                    work = run_async(self._middleware, argument, lambda: result_of(self._handler(argument)))
-                    result = await _cancellable(call, work)
-                call.end(result, self._batches)
-        except BaseException as error:
-            call.end(error, self._batches)
-            if isinstance(error, KeyboardInterrupt):
-                raise
+        with self._error_scope():
+            try:
+                if call.begin(self._decode):
+                    argument = self._argument_of(call)
+                    with processing(list(call.jobs)), self._scope():
+                        work = run_async(self._middleware, argument, lambda: result_of(self._handler(argument)))
+                        result = await _cancellable(call, work)
+                    call.end(result, self._batches)
+            except BaseException as error:
+                call.end(error, self._batches)
+                if isinstance(error, KeyboardInterrupt):
+                    raise

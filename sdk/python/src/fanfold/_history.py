@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
+from itertools import takewhile
 from typing import Any
 
 from ._wire import Json
@@ -84,6 +85,12 @@ class JobInfo:
     """It is set if the ending is "succeeded"."""
     notes: tuple[str, ...] = field(default=(), compare=False)
     """The broker's remarks, such as why there is no result."""
+
+
+def has_unreported_attempt(history: History) -> bool:
+    """Whether an attempt since the last redrive has counted without its worker's verdict."""
+    recent = takewhile(lambda attempt: not attempt.redriven, reversed(history.attempts))
+    return any(attempt.counted and attempt.outcome in ("timed_out", "worker_lost") for attempt in recent)
 
 
 def _result_of(shown: Json) -> JobResult:

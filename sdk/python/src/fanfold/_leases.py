@@ -127,7 +127,7 @@ class Lease:
         self.verdict: Verdict | None = None
         # The text and the traceback of the handler's error. They are logged once the verdict is final.
         self.failure: tuple[str, BaseException | None] | None = None
-        self.own_retries: Callable[[Verdict], Verdict] | None = None  # changes a nack that counts as an attempt
+        self.own_retries: Callable[[int, Verdict], Verdict] | None = None  # changes the nack of a counted attempt
         self.stop_reason: FanfoldError | None = None
         self.stopped = Stopped()
         self.stopped_at = math.inf
@@ -179,7 +179,9 @@ class Lease:
         if sure and not self._ended and not self.verdict:
             self._ended = reason
         if not self.stop_reason and not self.verdict:
-            if not self.is_guarded:
+            if self.task and reason.code == "ran_too_long":  # its handler may never return
+                _log_failure(self, str(reason), None, interrupted=False)
+            elif not self.is_guarded:
                 log.warning("job %s must stop: %s", self.name, reason)
             self.stop_reason = reason
             self.stopped_at = monotonic()
@@ -273,7 +275,7 @@ class Leases:
             _log_failure(lease, *lease.failure, bool(verdict.interrupted))
             lease.failure = None
             if lease.own_retries and verdict.action == "nack" and not verdict.interrupted:
-                lease.verdict = lease.own_retries(verdict)
+                lease.verdict = lease.own_retries(lease.taken.get("attempt") or lease.taken["deliveries"], verdict)
         if lease.lost and lease.verdict is not ACK:
             self.held.discard(lease)
         else:

@@ -27,6 +27,7 @@ CELERY_OPTIONS = {
     "countdown": "write delay",
     "eta": "write delay, as in delay=eta - datetime.now(timezone.utc)",
     "expires": "write ttl",
+    "task_id": "write id",
 }
 
 

@@ -17,7 +17,8 @@ from ._wire import MAX_BATCH, FanfoldError, Json, broker_too_old, duration, erro
 MAX_BYTES = 1_000_000  # of a request with several messages; nginx accepts 1 MiB by default
 MAX_REQUESTS = 64  # enough for all the requests that a frozen node can hold until they time out
 NO_KEY = repr(None)
-OF_ONE_MESSAGE = ("invalid", "too_large", "queue_full")  # these refusals of several messages may be due to only one
+OF_CONTENT = ("invalid", "too_large")
+OF_ONE_MESSAGE = (*OF_CONTENT, "queue_full")  # these refusals of several messages may be due to only one
 
 
 @dataclass(frozen=True)
@@ -253,10 +254,12 @@ class Outbox:
         for i, message in enumerate(batch):
             message.request = None
             error = outcome if isinstance(outcome, FanfoldError) else errors_of([outcome[i]])[0]
-            # With a token, the messages of a partition are refused together.
-            is_shared = len(batch) > 1 and (message.token or isinstance(outcome, FanfoldError))
             if error and error.code == "uncertain":
                 message.doubt = error
+            elif error and message.token and error.code in OF_CONTENT and isinstance(outcome, list):
+                message.doubt = None  # the broker has refused the earlier tries for the same reason
+            # With a token, a partition's messages are refused together, and must stay together while in doubt.
+            is_shared = len(batch) > 1 and (not message.doubt if message.token else isinstance(outcome, FanfoldError))
             if message not in self.pending:
                 message.stored |= not error
             elif error and is_shared and not message.overdue and error.code in OF_ONE_MESSAGE:

@@ -1,5 +1,6 @@
 """The limit on attempts and the backoff that a task has of its own."""
 
+import random
 from typing import TypedDict
 
 from ._job import MAX_DELAY
@@ -8,6 +9,7 @@ from ._options import check_options
 from ._wire import Duration, duration, seconds
 
 DEFAULT_MAX_BACKOFF = 3600
+JITTER = 0.2  # as for a queue's backoff, so that jobs which failed together are not retried together
 
 
 class RetryOptions(TypedDict, total=False):
@@ -43,4 +45,4 @@ class Retries:
         if self._backoff is None or failure.delay:
             return failure
         wait = min(self._backoff * 2 ** min(attempt - 1, 60), self._max_backoff)
-        return failure._replace(delay=duration("backoff", wait))
+        return failure._replace(delay=duration("backoff", wait * random.uniform(1 - JITTER, 1)))

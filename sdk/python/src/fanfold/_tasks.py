@@ -20,7 +20,7 @@ from ._arguments import Arguments, Mismatch, return_codec
 from ._client import AsyncFanfold, Fanfold, Handler
 from ._endings import value_of
 from ._handlers import result_of
-from ._history import job_info_of, task_of
+from ._history import has_unreported_attempt, job_info_of, task_of
 from ._job import Job, Reject
 from ._message import Message
 from ._middleware import is_async
@@ -59,6 +59,7 @@ TASK_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}")
 RECORDED = "recorded"  # the identity of the jobs that testing.record_tasks collects
 CELERY_METHODS = {
     "delay": "write enqueue(...)",
+    "delay_on_commit": "write transaction.on_commit(lambda: task.enqueue(...)), or use enqueue_tx",
     "apply_async": "write using(...).enqueue(...)",
     "s": "write prepare(...) for a batch or a schedule; there are no chains",
     "retry": "raise an exception, or RetryAfter(delay)",
@@ -110,11 +111,17 @@ def task_name_of(job: Job[Any]) -> str:
     return name
 
 
-def begin_attempt(job: Job[Any], retries: Retries) -> None:
-    """Applies a task's own retries to a job that is about to run."""
-    if retries.is_last(job.attempt - 1):  # the last attempt has crashed or hung, so no worker could reject the job
-        raise Reject(f"the task's max_attempts is {retries.max_attempts}, and the last attempt reported no result")
-    job._lease.own_retries = partial(retries.apply, job.attempt)
+def begin_attempt(job: Job[Any], retries: Retries, client: Fanfold | AsyncFanfold) -> None:
+    """Applies a task's own retries to a job that is about to run.
+
+    A worker rejects a job when its last attempt fails, but cannot if that attempt crashes or hangs. The job may also be
+    beyond its limit without having run, because older workers did not know the task. Its history tells which it is.
+    """
+    if retries.is_last(job.attempt - 1):
+        shown = _background.call(client._session.job(job.name, None), client._config.timeout)
+        if has_unreported_attempt(shown.history):
+            raise Reject(f"the task's max_attempts is {retries.max_attempts}, and an attempt has crashed or timed out")
+    job._lease.own_retries = retries.apply
 
 
 def check_on_failure(on_failure: object) -> None:
@@ -408,7 +415,8 @@ class Tasks:
         if isinstance(queues, str):
             raise TypeError(f"queues is a list of names, such as [{queues!r}]")
         check_options(options, WorkOptions)
-        subscription: SubscribeOptions = {**options, "group": None, "decode": "bytes", "middleware": self._middleware}
+        middleware = self._all_middleware()
+        subscription: SubscribeOptions = {**options, "group": None, "decode": "bytes", "middleware": middleware}
         await self._queues.work(self._handlers(queues), subscription, self._on_failure, self._attempt_limits)
 
     def _attempt_limits(self, queue: str) -> dict[str, int]:
@@ -416,8 +424,11 @@ class Tasks:
         return {task.name: task._retries.max_attempts for task in tasks if task._retries.max_attempts}
 
     def _has_queue(self, task: str, queue: str) -> bool:
-        is_usual = queue == self._tasks[task].queue
-        return is_usual or queue in self._extra_queues or any(other.queue == queue for other in self._tasks.values())
+        if queue == self._tasks[task].queue or queue in self._extra_queues:
+            return True
+        if all(other.queue != queue for other in self._tasks.values()):
+            self._load()  # a web process may not have imported the task that uses this queue
+        return any(other.queue == queue for other in self._tasks.values())
 
     def _define(self, function: Callable[P, R], name: str | None, queue: str, retries: Retries | None) -> Task[P, R]:
         name = function.__name__ if name is None else name
@@ -505,7 +516,7 @@ class Tasks:
         if unknown := set(queues or ()) - known:
             raise ValueError(f'no task uses queue "{min(unknown)}"; choose from {sorted(known)}')
         # The plain handler runs async tasks too, but occupies a thread for each job.
-        needs_threads = self._middleware or not all(is_async(task._function) for task in local)
+        needs_threads = self._all_middleware() or not all(is_async(task._function) for task in local)
         return dict.fromkeys(queues or sorted(known), self._run if needs_threads else self._run_async)
 
     def _run(self, job: Job[bytes]) -> Any:
@@ -513,14 +524,17 @@ class Tasks:
         task = self._tasks.get(name)
         if task is None or task._remote:
             raise UnknownTask(name)
-        begin_attempt(job, task._retries)
         try:
             arguments = task._arguments().decode(job.value, job.headers.get(UNSET_HEADER))
         except Mismatch as error:
             raise InvalidArguments(name, str(error)) from None
+        begin_attempt(job, task._retries, self._client)
         running_job.set(job)  # each job has its own context, so there is nothing to reset
         returned = self._call(task._function, arguments)
         return task._keep_result(job, returned) if job._lease.result else returned
+
+    def _all_middleware(self) -> list[Middleware]:
+        return list(self._middleware)
 
     def _call(self, function: Callable[..., object], arguments: Json) -> object:
         return function(**arguments)

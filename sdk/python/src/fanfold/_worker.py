@@ -432,7 +432,8 @@ class Worker:
     def _fail_hanging_job(self, lease: Lease, hanging: int) -> None:
         """One job must not take all handlers away from the others."""
         message = f"earlier attempts of this job still hang in {hanging} of this worker's {self._concurrency} handlers"
-        log.warning("job %s has failed at delivery %d: %s", lease.name, lease.taken["deliveries"], message)
+        lease.failure = (message, None)
+        lease.own_retries = self._earlier_attempts(lease)[0].own_retries
         self._leases.answer(lease, verdict_of(FanfoldError("stuck", message), None))
 
     def _give_back(self, leases: list[Lease]) -> None:

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
@@ -73,7 +74,11 @@ def record_tasks(tasks: Tasks) -> Iterator[list[TaskCall[Any]]]:
 
 
 def _run_recorded(tasks: Tasks, calls: list[TaskCall[Any]], wait: Callable[[Awaitable[object]], object]) -> None:
-    """`calls` grows while tasks enqueue others. `wait` returns the result of an async task."""
+    """`calls` grows while tasks enqueue others. `wait` returns the result of an async task.
+
+    In a Django project, the callers cross between plain and async code with asgiref, which returns each query to the
+    thread that has the test's transaction.
+    """
 
     def run(job: Job[bytes]) -> object:
         result = tasks._run(job)
@@ -88,7 +93,7 @@ def _run_recorded(tasks: Tasks, calls: list[TaskCall[Any]], wait: Callable[[Awai
         taken = {"key": None, **json.loads(message.json), "job": f"{call.queue}:0:{offset}", "deliveries": 1}
         job: Job[bytes] = Job(Lease(taken, 0, outcomes=False, shutdown=Event(), keep_results=True), "bytes")
         job.id = call.options.get("id")
-        copy_context().run(run_plain, tasks._middleware, job, partial(run, job))
+        copy_context().run(run_plain, tasks._all_middleware(), job, partial(run, job))
 
 
 @contextmanager
@@ -100,7 +105,8 @@ def run_tasks(tasks: Tasks) -> Iterator[list[TaskCall[Any]]]:
     """
     with record_tasks(tasks) as calls:
         yield calls
-        _run_recorded(tasks, calls, lambda work: asyncio.run(result_of(work)))
+        bridge = sys.modules.get("asgiref.sync")
+        _run_recorded(tasks, calls, bridge.async_to_sync(result_of) if bridge else lambda w: asyncio.run(result_of(w)))
 
 
 @asynccontextmanager
@@ -109,6 +115,9 @@ async def run_tasks_async(tasks: Tasks) -> AsyncIterator[list[TaskCall[Any]]]:
     loop = asyncio.get_running_loop()
     with record_tasks(tasks) as calls:
         yield calls
+        if bridge := sys.modules.get("asgiref.sync"):
+            await bridge.sync_to_async(lambda: _run_recorded(tasks, calls, bridge.async_to_sync(result_of)))()
+            return
         await asyncio.to_thread(
             _run_recorded, tasks, calls, lambda work: asyncio.run_coroutine_threadsafe(result_of(work), loop).result()
         )

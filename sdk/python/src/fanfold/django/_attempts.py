@@ -62,6 +62,7 @@ class _Attempt:
 
     def __init__(self, backend: Backend, job: Job[bytes], result: TaskResult[..., Any]) -> None:
         self._sender = type(backend)
+        self._client = backend.client
         self._queues = backend._task_queues
         self._retries = backend._retries_of(result.task.module_path)
         self._job = job
@@ -93,7 +94,7 @@ class _Attempt:
                 raise
 
     def _started(self) -> None:
-        begin_attempt(self._job, self._retries)
+        begin_attempt(self._job, self._retries, self._client)
         task_started.send_robust(self._sender, task_result=self._result)
 
     def _succeeded(self, value: object) -> None:
@@ -128,7 +129,7 @@ class _Attempt:
         if choice == "Reject" or (lease.stop_reason and lease.stop_reason.code == "cancelled"):
             return True
         counts = choice == "RetryAfter" or (choice is None and not self._job.shutdown)
-        if counts and self._retries.is_last(self._job.attempt):
+        if counts and lease.own_retries and self._retries.is_last(self._job.attempt):
             return True
         if counts and self._job.attempt < 3:  # the broker marks the last attempt only if the limit is at least 3
             return self._job.attempt == self._queues.delivery_limit(self._result.task.queue_name)

@@ -7,7 +7,7 @@ import django
 from django.apps import apps
 from django.utils.module_loading import autodiscover_modules
 
-from .._middleware import is_async
+from .._options import Middleware
 from .._tasks import Tasks
 from .._wire import Json
 from ._connections import async_job, plain_job
@@ -26,12 +26,15 @@ class DjangoTasks(Tasks):
             django.setup()
         autodiscover_modules("tasks")
 
-    def _call(self, function: Callable[..., object], arguments: Json) -> object:
+    def _all_middleware(self) -> list[Middleware]:
+        return [self._with_connections, *self._middleware]  # the program's middleware may use the database too
+
+    def _with_connections(self, _: object, call_next: Callable[[], object]) -> object:
         if self._recorded is not None:  # closing a connection would end the transaction of the test
-            return function(**arguments)
-        if is_async(function):
-            returned = function(**arguments)
-        else:
-            with plain_job():
-                returned = function(**arguments)
-        return _in_async_job(returned) if inspect.isawaitable(returned) else returned
+            return call_next()
+        with plain_job():
+            return call_next()
+
+    def _call(self, function: Callable[..., object], arguments: Json) -> object:
+        returned = function(**arguments)
+        return _in_async_job(returned) if inspect.isawaitable(returned) and self._recorded is None else returned

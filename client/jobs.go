@@ -224,7 +224,7 @@ func (c *Client) callOver(ctx context.Context, to *kgo.Client, call queuewire.Ca
 	case err != nil:
 		return nil, c.dials.explain(err)
 	case a == nil:
-		return nil, errors.New(unknown)
+		return nil, taggedError{errors.New(unknown), errors.ErrUnsupported}
 	case a.Failure != nil:
 		return nil, a.Failure
 	default:

@@ -57,6 +57,8 @@ func (r *ownRetries) isLast(attempt int) bool {
 	return r != nil && r.maxAttempts > 0 && attempt >= r.maxAttempts
 }
 
+const historyRetryDelay = 10 * time.Second
+
 // begin applies the retries to a job that is about to run.
 //
 // A worker rejects a job when its last attempt fails, but cannot if that attempt crashes or hangs. The job may also be
@@ -68,10 +70,12 @@ func (r *ownRetries) begin(ctx context.Context, c *Client, m *Message) error {
 	if r.isLast(m.Attempt() - 1) {
 		name := queuewire.JobName{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}
 		job, err := c.Jobs("").Get(ctx, name.String())
-		if err != nil {
-			return fmt.Errorf("find out whether the task has attempts left: %w", err)
-		}
-		if job.History.hasUnreportedAttempt() {
+		switch {
+		case errors.Is(err, errors.ErrUnsupported): // Apache Kafka keeps no history
+		case err != nil:
+			c.log.Warn("a job is postponed, because its history cannot be read", "cause", err, "message", m)
+			return Snooze(historyRetryDelay) // an outage is no attempt of the job
+		case job.History.hasUnreportedAttempt():
 			return Reject(fmt.Errorf("the task's MaxAttempts is %d, and an attempt has crashed or timed out", r.maxAttempts))
 		}
 	}

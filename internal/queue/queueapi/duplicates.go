@@ -52,10 +52,18 @@ func (p *publishing) findDuplicates(ctx context.Context) {
 		}
 	}
 	err := p.queues.FindFirsts(ctx, p.dedupGroup, p.topic.ID, stored)
+	if err != nil {
+		unknown := errorf(Unavailable, "the message is stored, but it is not known whether it is a duplicate: %v; it is safe to send it again", err)
+		for i := range p.results {
+			// A repeat with a retry token must have the messages without an id too.
+			if r := &p.results[i]; slices.Contains(results, r) || p.producer != nil && r.Err == nil {
+				r.Err = unknown
+			}
+		}
+		return
+	}
 	for i, r := range results {
-		if first := &stored[i]; err != nil {
-			r.Err = errorf(Unavailable, "the message is stored, but it is not known whether it is a duplicate: %v; it is safe to send it again", err)
-		} else if first.Partition != r.Partition || first.Offset != r.Offset {
+		if first := &stored[i]; first.Partition != r.Partition || first.Offset != r.Offset {
 			r.Partition, r.Offset, r.Duplicate = first.Partition, first.Offset, true
 			id, _ := limiter.ReadID(first.Headers) // it was read above
 			r.Identity = queuewire.IdentityOf(first.Timestamp, false, id)

@@ -4,7 +4,7 @@ import { setMaxListeners } from "node:events";
 import { inspect } from "node:util";
 import { internalsOf, type Fanfold } from "./client.js";
 import { FanfoldError, checkOptions, isError, refuseUnknown } from "./errors.js";
-import { Delivery, type Job } from "./job.js";
+import { Delivery, Snooze, type Job } from "./job.js";
 import { encodeMessage, type PublishOptions } from "./message.js";
 import { publishTx } from "./outbox.js";
 import { BatchError } from "./publisher.js";
@@ -231,10 +231,15 @@ export class Tasks {
       return Delivery.keepsResult(job) ? keepResult(job, returned) : returned;
     };
     if (job.attempt <= (retries.maxAttempts ?? Infinity)) return run();
-    return this.#client.job(job.name).then(({ history }) => {
-      rejectIfUsedUp(history, retries);
-      return run();
-    });
+    return this.#client.job(job.name).then(
+      ({ history }) => {
+        rejectIfUsedUp(history, retries);
+        return run();
+      },
+      (error: unknown) => {
+        throw error instanceof FanfoldError && error.temporary ? new Snooze(1000) : error; // an outage is no attempt of the job
+      },
+    );
   }
 
   #hasQueue(queue: string): boolean {

@@ -29,4 +29,11 @@ def sentry_scope() -> Scope:
     if sentry is None or not hasattr(sentry, "use_isolation_scope"):  # version 1 lacks it
         return nullcontext
     at_startup = sentry.Scope.get_isolation_scope()
-    return lambda: sentry.use_isolation_scope(at_startup.fork())
+
+    def enter() -> AbstractContextManager[object]:
+        scope = at_startup.fork()
+        scope.set_new_propagation_context()  # or all jobs would share one trace
+        entering: AbstractContextManager[object] = sentry.use_isolation_scope(scope)
+        return entering
+
+    return enter

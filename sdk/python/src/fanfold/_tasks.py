@@ -21,7 +21,7 @@ from ._client import AsyncFanfold, Fanfold, Handler
 from ._endings import value_of
 from ._handlers import result_of
 from ._history import has_unreported_attempt, job_info_of, task_of
-from ._job import Job, Reject
+from ._job import Job, Reject, Snooze
 from ._message import Message
 from ._middleware import is_async
 from ._options import (
@@ -118,7 +118,10 @@ def begin_attempt(job: Job[Any], retries: Retries, client: Fanfold | AsyncFanfol
     beyond its limit without having run, because older workers did not know the task. Its history tells which it is.
     """
     if retries.is_last(job.attempt - 1):
-        shown = _background.call(client._session.job(job.name, None), client._config.timeout)
+        try:
+            shown = _background.call(client._session.job(job.name, None), client._config.timeout)
+        except FanfoldError as error:
+            raise (Snooze(1) if error.temporary else error) from None  # an outage is no attempt of the job
         if has_unreported_attempt(shown.history):
             raise Reject(f"the task's max_attempts is {retries.max_attempts}, and an attempt has crashed or timed out")
     job._lease.own_retries = retries.apply
@@ -543,7 +546,12 @@ class Tasks:
         """Is called before a worker looks at the tasks, so that a framework can define them."""
 
     async def _run_async(self, job: Job[bytes]) -> object:
-        result = self._run(job)
+        task = self._tasks.get(task_name_of(job))
+        if task and task._retries.is_last(job.attempt - 1):  # begin_attempt would block the loop with its lookup
+            running_job.set(job)
+            result = await asyncio.to_thread(self._run, job)
+        else:
+            result = self._run(job)
         return await result if inspect.isawaitable(result) else result  # a plain task may have been defined later
 
 

@@ -9,7 +9,7 @@ import json
 import mmap
 import os
 import tempfile
-import time
+import threading
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
@@ -82,9 +82,9 @@ class Ledger:
 
         A beat needs the GIL once. A report needs it many times, and may wait for another long call each time.
         """
-        while True:
+        never = threading.Event()  # unlike time.sleep, it is cooperative whenever gevent has made this a greenlet
+        while not never.wait(interval):
             self._memory[-1] = (self.pulse() + 1) % 256
-            time.sleep(interval)
 
     def close(self) -> None:
         self._memory.close()

@@ -601,7 +601,7 @@ class Freezing(Processes):
 
     def test_a_call_may_hold_the_gil_for_its_own_visibility_timeout(self):
         self.client.declare("q", visibility=60)
-        self.client.declare("other", visibility=12, max_running_time=12)  # its job overruns during the call
+        self.client.declare("other", visibility=12)
         self.enqueue("hold", "other")
         self.worker()
         self.events("hold")
@@ -609,6 +609,7 @@ class Freezing(Processes):
         self.await_log("to extend the leases")
         for guard in re.findall(r"process (\d+) has started, to extend", self.log()):
             os.kill(int(guard), signal.SIGTERM)  # as systemd does to all processes of a service
+        self.events("computed")
         self.write("gate")
         self.broker.await_success("q")
         self.broker.await_success("other")

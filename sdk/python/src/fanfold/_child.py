@@ -147,7 +147,7 @@ class WorkerProcess:
         while True:
             entries = ledger.read()
             for worker in self._workers:
-                worker.guard(entries)
+                worker.guard([entry for entry in entries if entry.topic == worker.topic])
             await sleep(TICK)
 
     def _calls(self) -> list[Call]:

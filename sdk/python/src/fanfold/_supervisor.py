@@ -29,7 +29,7 @@ from ._clock import monotonic
 from ._ledger import Entry, Ledger, create_ledger
 from ._log import log
 from ._signals import ECHO
-from ._worker import FROZEN_AFTER, HANGS_AFTER, MAX_TURNS
+from ._worker import FROZEN_AFTER, HANGS_AFTER
 
 PARENT_SOCKET = "_FANFOLD_PARENT_SOCKET"  # the environment variable with a child's file descriptors
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
@@ -37,6 +37,7 @@ SOLITUDE = struct.Struct("f")  # starts a suspect's socket: for how long it shou
 NO_ROOM = b"-"  # the parent's response on that socket if it starts no process
 TICK = 0.1
 UNRESPONSIVE_AFTER = 10.0  # a child is in trouble once it is frozen, or its event loop is blocked, for this long
+MAX_TURNS = 4  # each further job that counted would prolong the wait of the others, if one has frozen for good
 SUSPECT_WAITS = 10.0  # how long a suspect waits for room, before it goes back so that other workers can take it
 WARN_AFTER = 10.0  # how long too few children may be taking jobs before the parent logs it
 WARN_EVERY = 60.0
@@ -144,9 +145,8 @@ class Child:
         turns = nlargest(MAX_TURNS, (math.inf if lease.is_suspect else lease.visibility for lease in leases))
         if self.frozen_for > max(sum(turns), UNRESPONSIVE_AFTER):
             self.kill("is frozen beyond its jobs' visibility timeout; raise that if a call holds the GIL for so long")
-        elif len(leases) == 1 and monotonic() > leases[0].overruns_at + HANGS_AFTER:
-            # Among several jobs, one that seems to overrun may have finished, and only wait for its ack to be sent.
-            self.kill("is frozen beyond the maximum running time of its job")
+        elif any(monotonic() > lease.overruns_at + HANGS_AFTER for lease in leases):
+            self.kill("is frozen beyond the maximum running time of a job")
         elif self.state is State.WORKING:
             log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
             self.state = State.RETIRING
@@ -159,11 +159,8 @@ class Child:
 
     def _keep_guard(self, leases: list[Entry], start_time: float) -> None:
         """A healthy child extends each lease after a third of its time, so it is behind after half of that time."""
-        now = monotonic()
-        is_behind = any(now > lease.expires_at - lease.visibility / 2 for lease in leases)
-        ready_at = now + 1.25 * start_time + 2 * FROZEN_AFTER
-        is_last_chance = any(ready_at > min(lease.expires_at, lease.overruns_at) for lease in leases)
-        if not is_behind and not (is_last_chance and self.silent_for > FROZEN_AFTER):
+        lead = 1.25 * start_time + 2 * FROZEN_AFTER if self.silent_for > FROZEN_AFTER else 0
+        if not any(monotonic() > lease.expires_at - max(lease.visibility / 2, lead) for lease in leases):
             self._dismiss_guard()
             return
         # A guard that has exited by itself cannot import the application, and another one would fail too.

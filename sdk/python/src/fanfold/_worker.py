@@ -32,7 +32,6 @@ STOP_WITHIN = 1.0  # how long a shutdown, or a job that runs alone, waits for ha
 SETTLE_WITHIN = 10.0  # how long a shutdown waits for the broker after the last handler
 STUCK_AFTER = 30.0  # a worker ends if all its handlers go on for this time after they were told to stop
 FROZEN_AFTER = 1.0  # a worker process counts as frozen if its library thread has not run for this long
-MAX_TURNS = 4  # a frozen process gets the visibility timeouts of so many jobs; more would delay the healthy ones
 HANGS_AFTER = 5.0  # a worker process is replaced if one handler continues for this time after it was told to stop
 
 current_worker: ContextVar["Worker | None"] = ContextVar("fanfold_worker", default=None)  # is set in handlers
@@ -492,24 +491,19 @@ class Worker:
         lease = self._leases.add(taken, monotonic(), True, keep_results)
         await self._run_marked(lease, Turn(math.inf))
 
-    def guard(self, ledger: list[Entry]) -> None:
+    def guard(self, entries: list[Entry]) -> None:
         """Makes the leases of a frozen process those that this worker extends.
 
         It drops a lease before its maximum running time. A later extension would count as an attempt of that job,
-        whereas silence counts as a crash, and the broker then finds the job that is at fault by isolation. The last
-        extension is long if there are several jobs, because the ack of a finished one may wait for all the others.
+        whereas silence counts as a crash, and the broker then finds the job that is at fault by isolation.
         """
-        until_overrun = {entry: entry.overruns_at - monotonic() for entry in ledger if entry.topic == self.topic}
-        wanted = {entry.receipt: entry for entry, left in until_overrun.items() if left > FROZEN_AFTER}
-        held = {lease.taken["receipt"]: lease for lease in self._leases.held}
-        self._leases.held -= {lease for receipt, lease in held.items() if receipt not in wanted}
-        for receipt, entry in wanted.items():
-            taken = {"receipt": receipt, "partition": entry.partition, "visibility_ms": entry.visibility * 1000}
-            lease = held.get(receipt) or self._leases.add(taken, entry.expires_at - entry.visibility, True)
-            lease.is_guarded = True
-            if len(ledger) > 1 and until_overrun[entry] < entry.visibility and lease.visibility < 2 * entry.visibility:
-                lease.visibility = MAX_TURNS * entry.visibility
-                lease.extend_at = monotonic()
+        wanted = {entry.receipt: entry for entry in entries if monotonic() < entry.overruns_at - FROZEN_AFTER}
+        for lease in list(self._leases.held):
+            if not wanted.pop(lease.taken["receipt"], None):
+                self._leases.held.remove(lease)
+        for entry in wanted.values():
+            taken = {"receipt": entry.receipt, "partition": entry.partition, "visibility_ms": entry.visibility * 1000}
+            self._leases.add(taken, entry.expires_at - entry.visibility, True).is_guarded = True
 
     async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:

@@ -18,6 +18,9 @@ import (
 const (
 	slowSync  = 2 * time.Millisecond
 	writeStep = 100 * time.Microsecond
+	// followerWrite is added to a follower's writes. A round does not wait for entries that are still in the network, so
+	// the first write must outlast the network's random delays.
+	followerWrite = time.Millisecond
 )
 
 // startSlowGroups starts four groups that node 1 leads, with a replica on each node and in its write-ahead log.
@@ -33,6 +36,10 @@ func (c *testCluster) startSlowGroups(slow int32) *atomic.Int64 {
 		return !slices.ContainsFunc(c.groups, func(g clusterGroup) bool { return c.leader(g.id) != 1 })
 	})
 	rounds, n := new(atomic.Int64), c.nodes[slow]
+	firstWrite := writeStep
+	if slow != 1 {
+		firstWrite += followerWrite
+	}
 	n.disk.set(func(op crashfs.Op) error {
 		if op.Kind == crashfs.OpSync {
 			if strings.Contains(op.Path, "/wal") {
@@ -42,7 +49,7 @@ func (c *testCluster) startSlowGroups(slow int32) *atomic.Int64 {
 		}
 		for i, g := range c.groups {
 			if op.Kind == crashfs.OpWrite && strings.HasPrefix(op.Path, n.parts[g.id].group.cfg.Dir+"/") {
-				wait.For(c.t.Context(), time.Duration(1+i)*writeStep)
+				wait.For(c.t.Context(), firstWrite+time.Duration(i)*writeStep)
 			}
 		}
 		return nil

@@ -116,7 +116,7 @@ class Sentry(Working):
         guide = (Path(__file__).parents[3] / "docs/guides/workers.md").read_text()
         [program] = re.findall(r"```py\n(import sentry_sdk.*?)sentry_sdk.init", guide, re.DOTALL)
         names: dict[str, Any] = {}
-        exec(program, names)
+        exec(program, names)  # noqa: S102
         sentry_sdk.init("http://key@127.0.0.1:1/1", transport=Memory)
         sentry_sdk.set_tag("service", "shop")
         tasks = Tasks(self.client, on_failure=names["report"], queues={"slow": {"max_running_time": 1}})

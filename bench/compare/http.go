@@ -101,12 +101,6 @@ func latencyOverHTTP(t *turn) (measured, error) {
 	if !t.settings.quick {
 		l.Warmup = max(l.Warmup, settledWarmup)
 	}
-	var s *span
-	s, l.Watch = watch(t.server.pids()...)
-	r, err := bench.LatencyWith(t.ctx, l, dial, [][]bench.Follower{workers})
-	if err != nil {
-		return measured{}, err
-	}
-	m, err := t.followed(r, s)
+	m, err := t.followToWorkers(l, dial, workers)
 	return m, errors.Join(err, t.deleteTopic(t.topic))
 }

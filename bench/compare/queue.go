@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -135,17 +136,22 @@ func queueLatency(t *turn) (measured, error) {
 	if err != nil {
 		return measured{}, err
 	}
+	m, err := t.followToWorkers(l, dial, workers)
+	if err == nil && t.server.name() == fanfold && t.round > 0 { // not while it warms up
+		err = m.diskAlone(t.ctx, t.server.dir, l)
+	}
+	return m, errors.Join(err, t.deleteTopic(t.topic))
+}
+
+// followToWorkers publishes a load over the connections of dial, and measures the time until a worker has each record.
+func (t *turn) followToWorkers(l bench.Load, dial func(context.Context, int) (bench.Exchanger, error), workers []bench.Follower) (measured, error) {
 	var s *span
 	s, l.Watch = watch(t.server.pids()...)
 	r, err := bench.LatencyWith(t.ctx, l, dial, [][]bench.Follower{workers})
 	if err != nil {
 		return measured{}, err
 	}
-	m, err := t.followed(r, s)
-	if err == nil && t.server.name() == fanfold && t.round > 0 { // not while it warms up
-		err = m.diskAlone(t.ctx, t.server.dir, l)
-	}
-	return m, errors.Join(err, t.deleteTopic(t.topic))
+	return t.followed(r, s)
 }
 
 // A queue with delayed records: every so many of all.

@@ -11,7 +11,7 @@ import time
 from rig import Rig, is_running
 
 APPLICATION = """
-import asyncio, ctypes, os, signal, subprocess, sys, time
+import asyncio, ctypes, os, signal, subprocess, sys, threading, time
 from events import note, wait_for
 from fanfold import Fanfold, Tasks, current_job
 
@@ -97,6 +97,23 @@ def compute_in_steps():
     for _ in range(6):
         ctypes.PyDLL(None).sleep(3)
 
+about_to_return = threading.Event()
+
+@tasks.task(queue="q")
+def return_into_freeze():
+    note("last")
+    wait_for("gate")
+    sys.setswitchinterval(1000)  # this thread now keeps the GIL until it has reported its success
+    about_to_return.set()
+    ctypes.PyDLL(None).usleep(200_000)  # the next task is now waiting for the GIL
+    return {"text": "caf\\xe9"}
+
+@tasks.task(queue="q")
+def freeze_on_return():
+    note("armed")
+    about_to_return.wait()
+    ctypes.PyDLL(None).sleep(300)
+
 @tasks.task(queue="q")
 async def block_loop():
     note("block")
@@ -117,6 +134,28 @@ async def hang_in_thread():
 def spawn():
     note("spawn", pid=subprocess.Popen(["sleep", "300"]).pid, child=os.getpid())
     freeze()
+"""
+
+# A queue with only async tasks runs them without threads.
+ASYNC_APPLICATION = """
+import asyncio, os
+from events import note, wait_for
+from fanfold import Fanfold, Tasks
+
+tasks = Tasks(Fanfold(os.environ["QUEUE_URL"], timeout=1))
+both_ready = asyncio.Event()
+
+@tasks.task(queue="q")
+async def return_into_block():
+    note("waiting")
+    await both_ready.wait()
+
+@tasks.task(queue="q")
+async def block_on_return():
+    both_ready.set()
+    await asyncio.sleep(0)  # both tasks now continue in the same iteration of the loop
+    note("block")
+    wait_for("never")
 """
 
 
@@ -591,6 +630,32 @@ class Freezing(Processes):
         self.events("computed")
         self.broker.await_success("q")
         self.assertEqual(len(self.events("computed")), 1)
+
+    def test_a_job_that_has_succeeded_in_a_frozen_child_counts_despite_the_kill(self):
+        self.client.declare("q", visibility=3600, max_running_time=5, keep_results=600)
+        job = self.enqueue("return_into_freeze")
+        self.enqueue("freeze_on_return")
+        self.worker("--concurrency 2")
+        self.events("armed")
+        self.write("gate")
+        self.await_end_of(self.events("last")[0])
+        self.assertIn("frozen beyond the maximum running time", self.log())
+        self.assertEqual(self.client.wait(job, timeout=10).result.value, {"text": "caf\xe9"})
+
+    def acknowledges_despite_a_blocked_loop(self, application):
+        self.write("app.py", application)
+        job = self.enqueue("return_into_block")
+        self.worker("--concurrency 2")
+        self.events("waiting")
+        self.enqueue("block_on_return")
+        self.events("block")
+        self.soon(lambda: self.client.job(job).state == "finished")
+
+    def test_an_async_job_is_acknowledged_although_the_next_one_blocks_the_loop(self):
+        self.acknowledges_despite_a_blocked_loop(ASYNC_APPLICATION)
+
+    def test_an_async_job_beside_plain_tasks_is_acknowledged_although_the_next_one_blocks_the_loop(self):
+        self.acknowledges_despite_a_blocked_loop(ASYNC_APPLICATION + '\n@tasks.task(queue="q")\ndef plain(): ...\n')
 
     def test_short_calls_that_hold_the_gil_do_not_add_up(self):
         self.client.declare("q", visibility=12)

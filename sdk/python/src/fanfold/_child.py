@@ -18,7 +18,7 @@ from ._clock import monotonic, sleep
 from ._handlers import Call
 from ._handover import receive_job, send_job
 from ._isolation import CONFIRM_WITHIN, participants
-from ._leases import Lease
+from ._leases import ACK, Lease
 from ._ledger import Entry, Ledger
 from ._log import log
 from ._loop_monitor import LoopMonitor
@@ -43,14 +43,18 @@ def _on_unhandled_signal(number: int, _: object) -> None:
 
 
 def _entry_of(topic: str, lease: Lease) -> Entry:
+    has_succeeded = lease.outcome is ACK
+    result = lease.result if has_succeeded else None
     return Entry(
         topic,
         lease.taken["receipt"],
         lease.taken["partition"],
         lease.visibility,
         expires_at=lease.confirmed_at + lease.visibility,
-        overruns_at=math.inf if lease.verdict else lease.overruns_at,
-        is_suspect=lease.has_begun and bool(lease.taken.get("run_alone")),
+        overruns_at=math.inf if lease.verdict or lease.outcome else lease.overruns_at,
+        is_suspect=lease.is_suspect,
+        has_succeeded=has_succeeded,
+        result=result and (result.value.decode(), result.value_error, result.duration_ms),
     )
 
 
@@ -67,7 +71,7 @@ class WorkerProcess:
 
         Args:
             handover: The socket on which it receives the suspect that it runs.
-            guarded: The ledger of the frozen process whose leases it extends.
+            guarded: The ledger of the frozen process whose leases it extends, and whose acks it sends.
         """
         self._ledger = Ledger(ledger)
         self._guarded = None if guarded is None else Ledger(guarded)
@@ -119,8 +123,7 @@ class WorkerProcess:
         worker.paused = self._state > State.WORKING
 
     def note_leases(self, topic: str, leases: list[Lease]) -> None:
-        for lease in leases:
-            self._ledger.append(_entry_of(topic, lease))
+        self._ledger.append(_entry_of(topic, lease) for lease in leases)
 
     def after_call(self) -> None:
         self._jobs_done += 1
@@ -211,7 +214,7 @@ class WorkerProcess:
             self._retire_if_used_up()
             if signalled():  # if only this process has got the signal, it needs a replacement
                 self._state = max(self._state, State.RETIRING)
-            self._ledger.replace(_entry_of(w.topic, lease) for w in self._workers for lease in w.extended_leases())
+            self._ledger.replace(_entry_of(w.topic, lease) for w in self._workers for lease in w.open_leases())
             self._report()
             await self._wind_down()
             await sleep(TICK)

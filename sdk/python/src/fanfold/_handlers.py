@@ -37,18 +37,18 @@ def _unwrapped(error: BaseException) -> BaseException:
 
 
 class Call:
-    """One call of the handler. The handler's thread writes `verdicts`, and the worker reads them afterwards."""
+    """One call of the handler. Its thread sets each lease's `outcome`, which the worker reads afterwards."""
 
     def __init__(self, leases: list[Lease]) -> None:
         self.leases = leases
         self.on_failure: OnFailure | None = None  # it is None again once it has been called
         self.since = monotonic()
-        self.verdicts: dict[Lease, Verdict] = {}
         self.ordinary_errors: set[Lease] = set()  # these jobs are only interrupted if the worker is shutting down
         self.jobs: dict[Job[Any], Lease] = {}
         self.task: asyncio.Task[None] | None = None
         self.needs_loop = False  # it cannot continue while the program's loop is blocked
         self.fatal: BaseException | None = None  # it ends the worker
+        self.has_ended = False
         self._claim = threading.Lock()
 
     @property
@@ -89,22 +89,22 @@ class Call:
             own = result.get(job) if batches and isinstance(result, Mapping) else result
             error = _unwrapped(own) if isinstance(own, BaseException) else None
             if lease.may_ack_late and error is None and not saw_stop:
-                self.verdicts[lease] = ACK
+                lease.outcome = ACK
             elif stop := lease.given_up:  # the handler may have returned with half of its work done
                 if error is None and stop.code == "lease_ended" and not lease.ran_too_long:
                     log.warning(RETURNED_AFTER_STOP, lease.name)
-                self.verdicts[lease] = verdict_after_stop(stop, error)
+                lease.outcome = verdict_after_stop(stop, error)
                 if stop.code == "ran_too_long":
                     self._report(lease, stop)
             elif error is not None and (not saw_stop or choice_of(error)):
                 self.fail(lease, error)
             elif saw_stop:  # the handler may have returned or raised before it reached this job
-                self.verdicts[lease] = Verdict("nack", "another job of its batch was stopped", interrupted=True)
+                lease.outcome = Verdict("nack", "another job of its batch was stopped", interrupted=True)
             else:
-                self.verdicts[lease] = ACK
+                lease.outcome = ACK
 
     def fail(self, lease: Lease, error: BaseException) -> None:
-        self.verdicts[lease] = verdict_of(error, error)
+        lease.outcome = verdict_of(error, error)
         if not choice_of(error):
             self.ordinary_errors.add(lease)
         if choice_of(error) != "Snooze":
@@ -177,12 +177,15 @@ async def _cancellable(call: Call, work: Awaitable[object]) -> object:
         call.task = None
 
 
-async def _outcome_of(call: Call, work: Awaitable[object]) -> object:
-    """Returns an exception instead of raising it, because asyncio would replace a cancellation, and end on an exit."""
+async def _report_outcome(call: Call, work: Awaitable[object], outcome: Future[object]) -> None:
+    """Sets `outcome` itself, because the next task may block the loop before a done callback runs.
+
+    An exception becomes a result too, because asyncio would replace a cancellation, and end on an exit.
+    """
     try:
-        return await _cancellable(call, result_of(work))
+        outcome.set_result(await _cancellable(call, result_of(work)))
     except BaseException as error:
-        return error
+        outcome.set_result(error)
 
 
 class Handlers:
@@ -273,14 +276,27 @@ class Handlers:
             return None
         if inspect.isawaitable(result):  # from a lambda or a decorator around an async function
             call.needs_loop = True
-            outcome = asyncio.run_coroutine_threadsafe(_outcome_of(call, result), self._shared_loop()).result()
+            outcome: Future[object] = Future()
+            task = asyncio.run_coroutine_threadsafe(_report_outcome(call, result, outcome), self._shared_loop())
+            task.add_done_callback(lambda _: outcome.cancel())  # if it was cancelled before it started
+            returned = outcome.result()
             call.needs_loop = False
-            return outcome
+            return returned
         return result.result() if isinstance(result, Future) else result
 
     def _start_task(self, call: Call) -> None:
-        task = self._context.copy().run(spawn, self._handle_async(call))
-        task.add_done_callback(lambda _: self._ended(call))
+        task = self._context.copy().run(spawn, self._serve_async(call))
+        task.add_done_callback(lambda _: self._end_once(call))  # a task that is cancelled before it starts never runs
+
+    def _end_once(self, call: Call) -> None:
+        if not call.has_ended:
+            call.has_ended = True
+            self._ended(call)
+
+    async def _serve_async(self, call: Call) -> None:
+        """Ends the call at once, because the next task may block the loop before a done callback runs."""
+        await self._handle_async(call)
+        self._end_once(call)
 
     async def _handle_async(self, call: Call) -> None:
         with self._error_scope():

@@ -122,8 +122,11 @@ class Lease:
         self.confirmed_at = sent_at  # when the last confirmed request was sent; the time-out began later
         self.extend_at = sent_at + self.interval
         self.overruns_at = math.inf  # when the handler exceeds the maximum running time
-        self.has_begun = False  # a handler has it
+        if not taken.get("run_alone"):
+            self._start_running_time()
+        self.is_suspect = False  # it is a marked job, and a handler has it
         self.attempts = 0  # extensions since the last confirmed one
+        self.outcome: Verdict | None = None  # the handler's thread sets it, and the library's makes it the verdict
         self.verdict: Verdict | None = None
         # The text and the traceback of the handler's error. They are logged once the verdict is final.
         self.failure: tuple[str, BaseException | None] | None = None
@@ -135,7 +138,7 @@ class Lease:
         self.batched = False  # its handler has other jobs too
         self.report: Report | None = None  # extensions repeat it until the broker has responded
         self.repeats_ack = False  # it only carries the receipt of an earlier success
-        self.is_guarded = False  # another process runs the job and acknowledges it, so this one only extends it
+        self.is_guarded = False  # the job belongs to a frozen process, which logs what becomes of it
         self.frozen_for = 0.0  # for this part of the time since `confirmed_at`, a guard may have extended it
         self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
         self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
@@ -168,9 +171,13 @@ class Lease:
         """Whether the handler has only lost its lease, which is no sign that it hangs."""
         return self.may_ack_late and not self.ran_too_long
 
-    def begin(self) -> None:
+    def begin_as_suspect(self) -> None:
+        """The broker counts a marked job's running time from its start, and any other job's from its take."""
+        self.is_suspect = True
+        self._start_running_time()
+
+    def _start_running_time(self) -> None:
         """Plans an extension for the end of the maximum running time. The broker refuses it, unless that was raised."""
-        self.has_begun = True
         self.overruns_at = monotonic() + self.taken.get("max_running_ms", math.inf) / 1000
         self.extend_at = min(self.extend_at, self.overruns_at)
 
@@ -383,7 +390,7 @@ class Leases:
         elif (success := self._successes.get(lease.name)) and success.receipt == lease.taken["receipt"]:
             del self._successes[lease.name]
         # A job that has not started cannot run twice, and an abandon may already have returned it.
-        if error and not lease.given_up and lease.verdict is not NOT_STARTED:
+        if error and not lease.given_up and lease.verdict is not NOT_STARTED and not lease.is_guarded:
             doubt = ", but an earlier attempt may have counted" if repeated else ""
             log.warning("the outcome of job %s is refused%s: %s", lease.name, doubt, error)
 

@@ -10,7 +10,7 @@ import mmap
 import os
 import tempfile
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -28,6 +28,8 @@ class Entry(NamedTuple):
     expires_at: float
     overruns_at: float
     is_suspect: bool
+    has_succeeded: bool  # its handler has returned, so the job needs only its ack
+    result: tuple[str, str, int] | None  # the fields of the Result that this ack carries
 
 
 def create_ledger() -> int:
@@ -46,12 +48,16 @@ class Ledger:
         os.set_inheritable(descriptor, False)
         self._memory = mmap.mmap(descriptor, SIZE)
         self._end = 0
+        self._lock = threading.Lock()  # the handlers' threads write too
 
-    def append(self, entry: Entry) -> None:
-        self._write(self._end, [entry])
+    def append(self, entries: Iterable[Entry]) -> None:
+        with self._lock:
+            self._write(self._end, entries)
 
-    def replace(self, entries: Iterable[Entry]) -> None:
-        self._write(0, entries)
+    def replace(self, entries: Iterator[Entry]) -> None:
+        """`entries` must be lazy, or it could replace a success that has been appended since it was made."""
+        with self._lock:
+            self._write(0, entries)
 
     def _write(self, start: int, entries: Iterable[Entry]) -> None:
         lines = "".join(json.dumps(entry) + "\n" for entry in entries).encode()[: SIZE - 2 - start]

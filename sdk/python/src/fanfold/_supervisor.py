@@ -6,8 +6,8 @@ Each child leads a session, so that the subprocesses of its tasks can be killed 
 be stopped when it reads from the terminal, as a debugger does.
 
 A call that holds the GIL also stops the thread that extends the leases. The parent then starts a guard: a child that
-takes no jobs, and extends the leases in the frozen child's ledger. The parent cannot do that itself, because only
-the application knows the broker's address and credentials.
+takes no jobs, extends the leases in the frozen child's ledger, and acks the jobs that have succeeded. The parent cannot
+do that itself, because only the application knows the broker's address and credentials.
 """
 
 import fcntl
@@ -134,12 +134,24 @@ class Child:
         elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
         elif self.silent_for > FROZEN_AFTER or self._guard:
-            self._handle_silence(self._ledger.read(), start_time)
+            self._handle_silence(self._ledger.read(), start_time, freeze_timeout)
         return status
 
-    def _handle_silence(self, leases: list[Entry], start_time: float) -> None:
-        self._keep_guard(leases, start_time)
-        if self.silent_for <= UNRESPONSIVE_AFTER:
+    def _handle_silence(self, leases: list[Entry], start_time: float, freeze_timeout: float) -> None:
+        guard_delay = 1.25 * start_time + 2 * FROZEN_AFTER if self.silent_for > FROZEN_AFTER else 0
+        # A healthy child extends each lease after a third of its time, so it is behind after half of that time.
+        is_behind = any(monotonic() > lease.expires_at - max(lease.visibility / 2, guard_delay) for lease in leases)
+        # The acks must leave before a kill.
+        may_be_killed = self.silent_for > min(UNRESPONSIVE_AFTER, freeze_timeout - guard_delay)
+        if is_behind or (may_be_killed and leases):
+            self._keep_guard()
+        else:
+            self._dismiss_guard()
+        if self.silent_for > UNRESPONSIVE_AFTER and self.state is State.WORKING:
+            log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
+            self.state = State.RETIRING
+            self.order(Order.RETIRE)
+        if self.silent_for <= UNRESPONSIVE_AFTER + guard_delay:
             return
         # The jobs take turns with the GIL, and each may hold it for its visibility timeout.
         turns = nlargest(MAX_TURNS, (math.inf if lease.is_suspect else lease.visibility for lease in leases))
@@ -147,22 +159,13 @@ class Child:
             self.kill("is frozen beyond its jobs' visibility timeout; raise that if a call holds the GIL for so long")
         elif any(monotonic() > lease.overruns_at + HANGS_AFTER for lease in leases):
             self.kill("is frozen beyond the maximum running time of a job")
-        elif self.state is State.WORKING:
-            log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
-            self.state = State.RETIRING
-            self.order(Order.RETIRE)
 
     def has_overstayed(self) -> bool:
         """Whether it is still alive only because its job is a suspect."""
         is_frozen = self.state > State.STARTING and self.frozen_for > UNRESPONSIVE_AFTER
         return is_frozen and self.frozen_for > sum(lease.visibility for lease in self._ledger.read())
 
-    def _keep_guard(self, leases: list[Entry], start_time: float) -> None:
-        """A healthy child extends each lease after a third of its time, so it is behind after half of that time."""
-        lead = 1.25 * start_time + 2 * FROZEN_AFTER if self.silent_for > FROZEN_AFTER else 0
-        if not any(monotonic() > lease.expires_at - max(lease.visibility / 2, lead) for lease in leases):
-            self._dismiss_guard()
-            return
+    def _keep_guard(self) -> None:
         # A guard that has exited by itself cannot import the application, and another one would fail too.
         if self._guard and (self._guard.process.poll() or 0) < 0:
             self._dismiss_guard()

@@ -15,11 +15,12 @@ from ._clock import monotonic, sleep
 from ._handlers import Call, Handlers
 from ._isolation import CONFIRM_WITHIN, Turn, is_isolating, participants
 from ._job import verdict_after_stop, verdict_of
-from ._leases import FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases, Success
+from ._leases import ACK, FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases, Success
 from ._ledger import Entry
 from ._log import log
 from ._middleware import is_async
 from ._options import Decode, Flag, Middleware, OnFailure
+from ._results import Result
 from ._signals import is_from_signal, signalled
 from ._takes import OPEN_TAKE, Takes
 from ._transport import Transport, backoff
@@ -55,7 +56,7 @@ class Observer(Protocol):
         """Is called on the program's loop, before the worker starts."""
 
     def note_leases(self, topic: str, leases: list[Lease]) -> None:
-        """Is called in the library's thread, before their handler can freeze the process, and after it has ended."""
+        """Is called before their handler can freeze the process, and in the handler's thread when it has ended."""
 
     def after_call(self) -> None:
         """Is called in the library's thread, before the worker takes another job."""
@@ -88,6 +89,11 @@ def hangs(call: Call) -> bool:
 
 def _may_be_lost(lease: Lease) -> bool:
     return lease.stop_reason is not None and lease.stop_reason.code == "lease_ended"
+
+
+def _is_open(lease: Lease) -> bool:
+    """Whether the lease needs extensions, or an ack, which may count even after the lease has ended."""
+    return lease.extend_at < math.inf or lease.outcome is ACK
 
 
 def _is_marked(call: Call) -> bool:
@@ -155,14 +161,15 @@ class Worker:
         self._singles_given_back = 0
         self._useful_at = monotonic()
         self._freed = asyncio.Event()
-        ended = Mailbox(_background.loop(), self._ended)
+        self._ended_calls = Mailbox(_background.loop(), self._ended)
+        self._guarded: dict[str, Lease] = {}  # by receipt
         # As with any task or thread, only a task inherits context variables. Frameworks keep objects in them
         # that threads must not share, such as a database session or a cache's socket.
         context = copy_context() if is_async(handler) else Context()
         context.run(current_worker.set, self)
         context.run(failure_hook.set, None)  # a subscription that a task makes is not one for tasks
         self._handlers = Handlers(
-            handler, batch_size is not None, decode, middleware, loop, context, ended.put, failure_hook.get()
+            handler, batch_size is not None, decode, middleware, loop, context, self._hand_back, failure_hook.get()
         )
         self._runs_tasks = runs_tasks.get() and loop is not None
         self._observer = observer.get() if loop else None
@@ -193,8 +200,8 @@ class Worker:
     def calls(self) -> set[Call]:
         return self._running
 
-    def extended_leases(self) -> list[Lease]:
-        return [lease for lease in self._leases.held if lease.extend_at < math.inf]
+    def open_leases(self) -> list[Lease]:
+        return [lease for lease in self._leases.held if _is_open(lease)]
 
     def has_unconfirmed_results(self) -> bool:
         return any(lease.verdict for lease in self._leases.held)
@@ -492,18 +499,23 @@ class Worker:
         await self._run_marked(lease, Turn(math.inf))
 
     def guard(self, entries: list[Entry]) -> None:
-        """Makes the leases of a frozen process those that this worker extends.
+        """Extends the leases of a frozen process, and acks the jobs that have succeeded there.
 
         It drops a lease before its maximum running time. A later extension would count as an attempt of that job,
         whereas silence counts as a crash, and the broker then finds the job that is at fault by isolation.
         """
         wanted = {entry.receipt: entry for entry in entries if monotonic() < entry.overruns_at - FROZEN_AFTER}
-        for lease in list(self._leases.held):
-            if not wanted.pop(lease.taken["receipt"], None):
-                self._leases.held.remove(lease)
-        for entry in wanted.values():
-            taken = {"receipt": entry.receipt, "partition": entry.partition, "visibility_ms": entry.visibility * 1000}
-            self._leases.add(taken, entry.expires_at - entry.visibility, True).is_guarded = True
+        for receipt in self._guarded.keys() - wanted.keys():
+            self._leases.held.discard(self._guarded.pop(receipt))
+        for receipt, entry in wanted.items():
+            if receipt not in self._guarded:
+                taken = {"receipt": receipt, "partition": entry.partition, "visibility_ms": entry.visibility * 1000}
+                self._guarded[receipt] = self._leases.add(taken, entry.expires_at - entry.visibility, True)
+                self._guarded[receipt].is_guarded = True
+            lease = self._guarded[receipt]
+            if entry.has_succeeded and not lease.verdict:
+                lease.result = entry.result and Result(entry.result[0].encode(), *entry.result[1:])
+                self._leases.answer(lease, ACK)
 
     async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:
@@ -559,16 +571,23 @@ class Worker:
     def _launch(self, call: Call) -> None:
         self._running.add(call)
         for lease in call.leases:
-            lease.begin()
             lease.batched = len(call.leases) > 1
             self._runs.setdefault(lease.name, []).append(lease)
-        if self._observer:
-            self._observer.note_leases(self.topic, call.leases)
+        if _is_marked(call):
+            call.leases[0].begin_as_suspect()
+            if self._observer:
+                self._observer.note_leases(self.topic, call.leases)
         try:
             self._handlers.start(call, len(self._running))
         except RuntimeError as error:  # there is no thread for it, or the program's loop is closed
             call.fatal = error
             self._ended(call)
+
+    def _hand_back(self, call: Call) -> None:
+        """Runs in the handler's thread, because other jobs may keep the GIL from the library's thread for long."""
+        if self._observer:
+            self._observer.note_leases(self.topic, [lease for lease in call.leases if _is_open(lease)])
+        self._ended_calls.put(call)
 
     def _ended(self, call: Call) -> None:
         if self._runs_tasks and isinstance(call.fatal, SystemExit) and not is_from_signal(call.fatal):
@@ -589,14 +608,13 @@ class Worker:
             attempts.remove(lease)
             if not attempts:
                 del self._runs[lease.name]
-            verdict = call.verdicts.get(lease, NOT_STARTED)
+            verdict = lease.outcome or NOT_STARTED
             if lease in call.ordinary_errors and not causes_shutdown:
                 self._leases.fail_unless_shutdown(lease, verdict)
             else:
                 self._leases.answer(lease, verdict)
         self._running.discard(call)
         if self._observer and call.jobs:
-            self._observer.note_leases(self.topic, [lease for lease in call.leases if lease.extend_at < math.inf])
             self._observer.after_call()
         self._freed.set()
         if self._takes.polling:

@@ -11,7 +11,7 @@ import time
 from rig import Rig, is_running
 
 APPLICATION = """
-import asyncio, ctypes, os, signal, subprocess, sys, threading, time
+import asyncio, ctypes, dataclasses, os, signal, subprocess, sys, threading, time
 from events import note, wait_for
 from fanfold import Fanfold, Tasks, current_job
 
@@ -96,6 +96,27 @@ def compute_in_steps():
     note("steps")
     for _ in range(6):
         ctypes.PyDLL(None).sleep(3)
+
+@dataclasses.dataclass
+class KillsItsEncoder:
+    field: int
+
+    def __getattribute__(self, name):
+        return crash() if name == "field" else super().__getattribute__(name)
+
+@tasks.task(queue="q")
+def return_into_crash() -> KillsItsEncoder:
+    return KillsItsEncoder(1)
+
+@tasks.task(queue="q")
+def crash_after_fork():
+    note("fork")
+    if current_job().deliveries > 1:
+        return
+    if os.fork():
+        os.wait()
+        crash()
+    signal.alarm(2)  # ends the fork, which has returned from the task by then
 
 about_to_return = threading.Event()
 
@@ -382,6 +403,22 @@ class Crashing(Processes):
         self.enqueue("quick")
         self.events("quick")
         self.stop(worker)
+
+    def test_a_job_that_has_returned_counts_despite_a_crash(self):
+        self.client.declare("q", visibility=3600, keep_results=600)
+        job = self.enqueue("return_into_crash")
+        worker = self.worker()
+        self.assertIn("before it stored the value", self.client.wait(job, timeout=60).result.value_error)
+        [guard] = re.findall(r"process (\d+) has started, to extend", self.log())
+        self.await_end_of({"pid": int(guard)})
+        self.assertNotIn("killing it", self.log())
+        self.stop(worker)
+
+    def test_the_return_of_a_fork_is_not_its_jobs_success(self):
+        self.client.declare("q", visibility=6)
+        self.enqueue("crash_after_fork")
+        self.worker()
+        self.events("fork", 2)
 
     def test_a_replacement_that_cannot_start_spares_the_other_children(self):
         self.client.declare("q", visibility=3600)

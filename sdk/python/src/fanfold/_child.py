@@ -22,6 +22,7 @@ from ._leases import ACK, Lease
 from ._ledger import Entry, Ledger
 from ._log import log
 from ._loop_monitor import LoopMonitor
+from ._results import NOT_ENCODED
 from ._signals import on_signals, signalled
 from ._supervisor import TICK, UNRESPONSIVE_AFTER, WARN_EVERY, Order, State
 from ._threads import in_thread, start_thread
@@ -45,13 +46,14 @@ def _on_unhandled_signal(number: int, _: object) -> None:
 def _entry_of(topic: str, lease: Lease) -> Entry:
     has_succeeded = lease.outcome is ACK
     result = lease.result if has_succeeded else None
+    has_ended = lease.verdict or (lease.outcome and result is not NOT_ENCODED)
     return Entry(
         topic,
         lease.taken["receipt"],
         lease.taken["partition"],
         lease.visibility,
         expires_at=lease.confirmed_at + lease.visibility,
-        overruns_at=math.inf if lease.verdict or lease.outcome else lease.overruns_at,
+        overruns_at=math.inf if has_ended else lease.overruns_at,
         is_suspect=lease.is_suspect,
         has_succeeded=has_succeeded,
         result=result and (result.value.decode(), result.value_error, result.duration_ms),
@@ -75,6 +77,7 @@ class WorkerProcess:
         """
         self._ledger = Ledger(ledger)
         self._guarded = None if guarded is None else Ledger(guarded)
+        self._guarded_has_ended = False
         self._parent = socket.socket(fileno=parent)
         self._parent.set_inheritable(False)
         self._parent.setblocking(False)
@@ -103,7 +106,7 @@ class WorkerProcess:
             for number in (signal.SIGINT, signal.SIGTERM) if self._guarded else ():
                 signal.signal(number, signal.SIG_IGN)  # the frozen process needs its guard during a shutdown too
             start_thread("fanfold-pulse", partial(self._ledger.beat, TICK))
-            purpose = ", to extend the leases of a frozen process" if self._guarded else ""
+            purpose = ", to extend the leases and send the acks of another" if self._guarded else ""
             log.info("worker process %d has started%s", os.getpid(), purpose)
             self._report(State.RETIRING if self._handover or self._guarded else State.WORKING)
             watch = submit(self._watch())
@@ -146,11 +149,14 @@ class WorkerProcess:
         return task
 
     async def _guard(self, ledger: Ledger) -> None:
-        """Runs until the parent kills this process. The other one may thaw for a moment, and take more jobs."""
+        """Runs until the other process has ended. Before that, it may thaw for a moment and take more jobs."""
         while True:
+            has_ended = self._guarded_has_ended
             entries = ledger.read()
             for worker in self._workers:
-                worker.guard([entry for entry in entries if entry.topic == worker.topic])
+                worker.guard([entry for entry in entries if entry.topic == worker.topic], has_ended)
+            if has_ended and {entry.topic for entry in entries} <= {worker.topic for worker in self._workers}:
+                return
             await sleep(TICK)
 
     def _calls(self) -> list[Call]:
@@ -193,6 +199,8 @@ class WorkerProcess:
                 self._is_crowded = order == Order.CROWDED or (self._is_crowded and order != Order.UNCROWDED)
                 if order == Order.RETIRE:
                     self._retire("was frozen, and has been replaced")
+                elif order == Order.SETTLE:
+                    self._guarded_has_ended = True
                 elif order == Order.INTERRUPT:
                     for worker in self._workers:
                         worker.stop(at_once=True)

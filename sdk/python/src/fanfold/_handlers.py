@@ -30,6 +30,12 @@ def is_unstarted(result: object) -> bool:
     return inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result)
 
 
+def is_success(result: object) -> bool:
+    """Whether a handler of single jobs succeeds by returning this."""
+    kind = result if isinstance(result, type) else type(result)
+    return not issubclass(kind, BaseException) and not is_unstarted(result)
+
+
 def _unwrapped(error: BaseException) -> BaseException:
     """A TaskGroup wraps the exceptions with which a handler chooses a verdict."""
     leaves = leaves_of(error)

@@ -392,6 +392,8 @@ class Leases:
         # A job that has not started cannot run twice, and an abandon may already have returned it.
         if error and not lease.given_up and lease.verdict is not NOT_STARTED and not lease.is_guarded:
             doubt = ", but an earlier attempt may have counted" if repeated else ""
+            if lease.frozen_for and lease.verdict is ACK:
+                doubt = ", but another process has probably acknowledged it while this one was frozen"
             log.warning("the outcome of job %s is refused%s: %s", lease.name, doubt, error)
 
     def note_freeze(self, seconds: float) -> None:

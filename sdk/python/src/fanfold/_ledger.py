@@ -43,24 +43,35 @@ def create_ledger() -> int:
     return descriptor
 
 
+def _encode(entries: Iterable[Entry]) -> bytes:
+    return "".join(json.dumps(entry) + "\n" for entry in entries).encode()
+
+
 class Ledger:
     def __init__(self, descriptor: int) -> None:
         os.set_inheritable(descriptor, False)
         self._memory = mmap.mmap(descriptor, SIZE)
         self._end = 0
-        self._lock = threading.Lock()  # the handlers' threads write too
+        # The handlers' threads write too. Nothing is encoded under the lock, because its holder could lose the GIL.
+        self._lock = threading.Lock()
+        self._owner = os.getpid()
 
     def append(self, entries: Iterable[Entry]) -> None:
+        if os.getpid() != self._owner:  # a task has forked, and the fork's return is not the job's
+            return
+        lines = _encode(entries)
         with self._lock:
-            self._write(self._end, entries)
+            self._write(self._end, lines)
 
     def replace(self, entries: Iterator[Entry]) -> None:
-        """`entries` must be lazy, or it could replace a success that has been appended since it was made."""
+        """Keeps what is appended while it reads `entries`, which may then be out of date."""
+        appended_from = self._end
+        lines = _encode(entries)
         with self._lock:
-            self._write(0, entries)
+            self._write(0, lines + self._memory[appended_from : self._end])
 
-    def _write(self, start: int, entries: Iterable[Entry]) -> None:
-        lines = "".join(json.dumps(entry) + "\n" for entry in entries).encode()[: SIZE - 2 - start]
+    def _write(self, start: int, lines: bytes) -> None:
+        lines = lines[: SIZE - 2 - start]
         self._end = start + len(lines)
         self._memory[start : self._end + 1] = lines + b"\0"
 

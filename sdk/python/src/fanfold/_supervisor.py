@@ -7,7 +7,8 @@ be stopped when it reads from the terminal, as a debugger does.
 
 A call that holds the GIL also stops the thread that extends the leases. The parent then starts a guard: a child that
 takes no jobs, extends the leases in the frozen child's ledger, and acks the jobs that have succeeded. The parent cannot
-do that itself, because only the application knows the broker's address and credentials.
+do that itself, because only the application knows the broker's address and credentials. A guard also sends the acks
+that a child leaves behind when it crashes or is killed.
 """
 
 import fcntl
@@ -43,7 +44,7 @@ WARN_AFTER = 10.0  # how long too few children may be taking jobs before the par
 WARN_EVERY = 60.0
 RESTART_PAUSE = 1.0  # keeps crashes from becoming a busy loop
 EXIT_WITHIN = 5.0  # how long a child that has finished may wait for its threads and exit handlers
-SETTLE_WITHIN = 15.0  # how long after the grace period a child may take to return its jobs
+SETTLE_WITHIN = 15.0  # how long a child may take to return its jobs after the grace period, or a guard for its acks
 
 
 class State(IntEnum):
@@ -61,6 +62,7 @@ class Order(IntEnum):
     INTERRUPT = 1  # return the running jobs, and exit
     CROWDED = 2  # no replacement could start now, so do not retire merely because of --max-tasks-per-child
     UNCROWDED = 3
+    SETTLE = 4  # for a guard whose child has ended: send the remaining acks, and exit
 
 
 def _kill_group_on_close(reader: int, group: int) -> None:
@@ -80,6 +82,8 @@ class Child:
         """`role` has the descriptor for one of WorkerProcess's optional arguments, or is empty."""
         self.state = State.STARTING
         self.is_isolated = "handover" in role
+        self.is_guard = "guarded" in role
+        self.heir: Child | None = None  # the guard that outlives it
         self.solitude = solitude
         # Times are counted in ticks, so that the time in which the parent is suspended is left out.
         self.age = 0.0
@@ -124,6 +128,7 @@ class Child:
         self._pulse = self._ledger.pulse()
         self._read_reports()
         if status is not None:
+            self._leave_heir()
             self._close()
         elif self.state >= State.FINISHED:
             if self.silent_for > EXIT_WITHIN:
@@ -131,27 +136,24 @@ class Child:
         elif self.state is State.STARTING:
             if self.age > start_time + freeze_timeout:
                 self.kill(f"is still importing the application after {self.age:.0f} seconds (--freeze-timeout)")
+        elif self.is_guard and self.retiring_for > SETTLE_WITHIN:
+            self.kill("cannot reach the broker with the acks of an ended process, so those jobs may run again")
         elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
         elif self.silent_for > FROZEN_AFTER or self._guard:
-            self._handle_silence(self._ledger.read(), start_time, freeze_timeout)
+            self._handle_silence(self._ledger.read(), start_time)
         return status
 
-    def _handle_silence(self, leases: list[Entry], start_time: float, freeze_timeout: float) -> None:
-        guard_delay = 1.25 * start_time + 2 * FROZEN_AFTER if self.silent_for > FROZEN_AFTER else 0
+    def _handle_silence(self, leases: list[Entry], start_time: float) -> None:
+        lead = 1.25 * start_time + 2 * FROZEN_AFTER if self.silent_for > FROZEN_AFTER else 0
         # A healthy child extends each lease after a third of its time, so it is behind after half of that time.
-        is_behind = any(monotonic() > lease.expires_at - max(lease.visibility / 2, guard_delay) for lease in leases)
-        # The acks must leave before a kill.
-        may_be_killed = self.silent_for > min(UNRESPONSIVE_AFTER, freeze_timeout - guard_delay)
-        if is_behind or (may_be_killed and leases):
+        is_behind = any(monotonic() > lease.expires_at - max(lease.visibility / 2, lead) for lease in leases)
+        is_unresponsive = self.silent_for > UNRESPONSIVE_AFTER
+        if is_behind or (is_unresponsive and any(lease.has_succeeded for lease in leases)):
             self._keep_guard()
         else:
             self._dismiss_guard()
-        if self.silent_for > UNRESPONSIVE_AFTER and self.state is State.WORKING:
-            log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
-            self.state = State.RETIRING
-            self.order(Order.RETIRE)
-        if self.silent_for <= UNRESPONSIVE_AFTER + guard_delay:
+        if not is_unresponsive:
             return
         # The jobs take turns with the GIL, and each may hold it for its visibility timeout.
         turns = nlargest(MAX_TURNS, (math.inf if lease.is_suspect else lease.visibility for lease in leases))
@@ -159,6 +161,10 @@ class Child:
             self.kill("is frozen beyond its jobs' visibility timeout; raise that if a call holds the GIL for so long")
         elif any(monotonic() > lease.overruns_at + HANGS_AFTER for lease in leases):
             self.kill("is frozen beyond the maximum running time of a job")
+        elif self.state is State.WORKING:
+            log.warning("worker process %d is frozen, perhaps by a call that holds the GIL", self.process.pid)
+            self.state = State.RETIRING
+            self.order(Order.RETIRE)
 
     def has_overstayed(self) -> bool:
         """Whether it is still alive only because its job is a suspect."""
@@ -172,6 +178,12 @@ class Child:
         with suppress(OSError):  # the next poll tries again
             self._guard = self._guard or Child(self._worker_id, {"guarded": self._ledger_file})
             self._guard._read_reports()
+
+    def _leave_heir(self) -> None:
+        if self.state < State.FINISHED and any(lease.has_succeeded for lease in self._ledger.read()):
+            self._keep_guard()
+            self.heir = self._guard
+            self._guard = None
 
     def _dismiss_guard(self) -> None:
         if self._guard:
@@ -256,7 +268,7 @@ class Supervisor:
     def _poll(self, child: Child) -> None:
         was_starting = child.state is State.STARTING
         status = child.poll(self._freeze_timeout, self._start_time or math.inf)
-        if was_starting and child.state > State.STARTING:
+        if was_starting and child.state > State.STARTING and not child.is_guard:
             self._start_time = max(self._start_time or 0, child.age)
             if self._stopped_at is not None:  # the application's own signal handler may have consumed the signal
                 child.process.terminate()
@@ -268,7 +280,11 @@ class Supervisor:
         self._survives_suspects |= child.is_isolated and (bool(status) or child.silent_for > UNRESPONSIVE_AFTER)
         if status is not None:
             self._children.remove(child)
-            self._exited(child, status)
+            if child.heir:
+                child.heir.order(Order.SETTLE)
+                self._children.append(child.heir)
+            if not child.is_guard:
+                self._exited(child, status)
 
     def _reap_orphans(self) -> None:
         """In a container, process 1 inherits the subprocesses of children that have ended."""
@@ -292,7 +308,7 @@ class Supervisor:
 
     def _start_missing(self) -> None:
         """A retiring child is replaced at once, because its jobs may be long."""
-        pool = [child for child in self._children if not child.is_isolated]
+        pool = [child for child in self._children if not child.is_isolated and not child.is_guard]
         retiring = [child for child in pool if child.state in (State.RETIRING, State.FINISHED)]
         for child in pool:  # all working children may decide to retire at the same moment
             child.order(Order.CROWDED if len(retiring) + self._processes > self._spare else Order.UNCROWDED)
@@ -372,7 +388,8 @@ class Supervisor:
         if self._stopped_at is None:
             self._stopped_at = monotonic()
             for child in self._children:
-                child.process.send_signal(number)
+                if not child.is_guard:  # the signal would kill a guard that is still starting
+                    child.process.send_signal(number)
 
     def _kill_all(self, reason: str) -> None:
         for child in self._children:

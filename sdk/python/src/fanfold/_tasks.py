@@ -47,6 +47,7 @@ from ._task_queues import TaskQueues
 from ._unset import UNSET_HEADER
 from ._waits import split_ref
 from ._wire import TASK_HEADER, Duration, FanfoldError, Json
+from ._worker import note_return
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -322,10 +323,12 @@ class Task(Generic[P, R]):
 
     def _keep_result(self, job: Job[bytes], returned: object) -> object:
         """Makes the function's return value the job's result, before middleware can replace it."""
-        if inspect.isawaitable(returned):
+        if returned is not None and inspect.isawaitable(returned):
             return self._keep_awaited(job, returned)
         value = returned.result() if isinstance(returned, Future) else returned
-        if value is not None and not isinstance(value, BaseException):
+        if not self._tasks._middleware:
+            note_return(job._lease, value)
+        if job._lease.result and value is not None and not isinstance(value, BaseException):
             job._lease.result = encode_result(job.name, value, self._returns().encode)
         return value
 
@@ -533,14 +536,13 @@ class Tasks:
             raise InvalidArguments(name, str(error)) from None
         begin_attempt(job, task._retries, self._client)
         running_job.set(job)  # each job has its own context, so there is nothing to reset
-        returned = self._call(task._function, arguments)
-        return task._keep_result(job, returned) if job._lease.result else returned
+        return self._call(lambda: task._keep_result(job, task._function(**arguments)))
 
     def _all_middleware(self) -> list[Middleware]:
         return list(self._middleware)
 
-    def _call(self, function: Callable[..., object], arguments: Json) -> object:
-        return function(**arguments)
+    def _call(self, function: Callable[[], object]) -> object:
+        return function()
 
     def _load(self) -> None:
         """Is called before a worker looks at the tasks, so that a framework can define them."""

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from . import _background
 from ._background import Mailbox, spawn, until
 from ._clock import monotonic, sleep
-from ._handlers import Call, Handlers
+from ._handlers import Call, Handlers, is_success
 from ._isolation import CONFIRM_WITHIN, Turn, is_isolating, participants
 from ._job import verdict_after_stop, verdict_of
 from ._leases import ACK, FIRST_ANSWER, LATE_ACK_WITHIN, NOT_STARTED, Lease, Leases, Success
@@ -20,7 +20,7 @@ from ._ledger import Entry
 from ._log import log
 from ._middleware import is_async
 from ._options import Decode, Flag, Middleware, OnFailure
-from ._results import Result
+from ._results import NOT_ENCODED, Result
 from ._signals import is_from_signal, signalled
 from ._takes import OPEN_TAKE, Takes
 from ._transport import Transport, backoff
@@ -66,6 +66,12 @@ class Observer(Protocol):
 
 
 observer: ContextVar[Observer | None] = ContextVar("fanfold_observer", default=None)  # set by the worker command
+
+
+def note_return(lease: Lease, value: object) -> None:
+    """Call it only if none of the program's code can fail the job any more."""
+    if worker := current_worker.get():
+        worker.note_return(lease, value)
 
 
 def _count(name: str, value: int, most: int) -> int:
@@ -498,13 +504,17 @@ class Worker:
         lease = self._leases.add(taken, monotonic(), True, keep_results)
         await self._run_marked(lease, Turn(math.inf))
 
-    def guard(self, entries: list[Entry]) -> None:
-        """Extends the leases of a frozen process, and acks the jobs that have succeeded there.
+    def guard(self, entries: list[Entry], has_ended: bool) -> None:
+        """Extends the leases of a frozen process unless it `has_ended`, and acks the jobs that have succeeded there.
 
         It drops a lease before its maximum running time. A later extension would count as an attempt of that job,
         whereas silence counts as a crash, and the broker then finds the job that is at fault by isolation.
         """
-        wanted = {entry.receipt: entry for entry in entries if monotonic() < entry.overruns_at - FROZEN_AFTER}
+
+        def may_continue(entry: Entry) -> bool:
+            return not has_ended and monotonic() < entry.overruns_at - FROZEN_AFTER
+
+        wanted = {entry.receipt: entry for entry in entries if entry.has_succeeded or may_continue(entry)}
         for receipt in self._guarded.keys() - wanted.keys():
             self._leases.held.discard(self._guarded.pop(receipt))
         for receipt, entry in wanted.items():
@@ -515,7 +525,8 @@ class Worker:
             lease = self._guarded[receipt]
             if entry.has_succeeded and not lease.verdict:
                 lease.result = entry.result and Result(entry.result[0].encode(), *entry.result[1:])
-                self._leases.answer(lease, ACK)
+                if lease.result != NOT_ENCODED or not may_continue(entry):
+                    self._leases.answer(lease, ACK)
 
     async def _run_marked(self, lease: Lease, turn: Turn) -> None:
         def cancelled() -> bool:
@@ -582,6 +593,16 @@ class Worker:
         except RuntimeError as error:  # there is no thread for it, or the program's loop is closed
             call.fatal = error
             self._ended(call)
+
+    def note_return(self, lease: Lease, value: object) -> None:
+        """Records the return of a task's function at once, because any later step may have to wait for the GIL."""
+        counts = is_success(value) and (lease.may_ack_late or not lease.given_up)
+        if not (self._observer and counts and lease in self._leases.held):
+            return
+        if lease.result and value is not None:
+            lease.result = NOT_ENCODED
+        lease.outcome = ACK
+        self._observer.note_leases(self.topic, [lease])
 
     def _hand_back(self, call: Call) -> None:
         """Runs in the handler's thread, because other jobs may keep the GIL from the library's thread for long."""

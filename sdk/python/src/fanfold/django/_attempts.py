@@ -23,6 +23,7 @@ from .._job import Job, choice_of
 from .._log import log
 from .._results import encode_result
 from .._tasks import UnknownTask, begin_attempt, running_job, task_name_of
+from .._worker import note_return
 from ._backend import Backend, find_task
 from ._connections import async_job, plain_job
 from ._results import enqueued_result
@@ -75,6 +76,7 @@ class _Attempt:
             value = self._result.task.call(*self._args, **self._result.kwargs)
             if inspect.isawaitable(value):  # from a plain decorator around an async function
                 return self.run_async(value)
+            note_return(self._job._lease, value)
             self._succeeded(value)
             return None
         except BaseException as error:
@@ -88,6 +90,7 @@ class _Attempt:
                     await sync_to_async(self._started)()
                     work = self._result.task.acall(*self._args, **self._result.kwargs)
                 value = await work
+                note_return(self._job._lease, value)
                 await sync_to_async(self._succeeded)(value)
             except (Exception, SystemExit, asyncio.CancelledError) as error:
                 await sync_to_async(self._failed)(error)

@@ -9,7 +9,6 @@ from django.utils.module_loading import autodiscover_modules
 
 from .._options import Middleware
 from .._tasks import Tasks
-from .._wire import Json
 from ._connections import async_job, plain_job
 
 
@@ -35,6 +34,6 @@ class DjangoTasks(Tasks):
         with plain_job():
             return call_next()
 
-    def _call(self, function: Callable[..., object], arguments: Json) -> object:
-        returned = function(**arguments)
+    def _call(self, function: Callable[[], object]) -> object:
+        returned = function()
         return _in_async_job(returned) if inspect.isawaitable(returned) and self._recorded is None else returned

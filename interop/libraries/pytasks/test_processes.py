@@ -118,6 +118,10 @@ def crash_after_fork():
         crash()
     signal.alarm(2)  # ends the fork, which has returned from the task by then
 
+@tasks.task(queue="q")
+async def return_awaitable():
+    return asyncio.get_running_loop().create_future()
+
 about_to_return = threading.Event()
 
 @tasks.task(queue="q")
@@ -177,6 +181,15 @@ async def block_on_return():
     await asyncio.sleep(0)  # both tasks now continue in the same iteration of the loop
     note("block")
     wait_for("never")
+"""
+
+FLASK_APPLICATION = """
+from flask import Flask
+from app import crash, tasks
+
+web = Flask(__name__)
+web.teardown_appcontext(lambda _: crash())
+web.app_context().push()
 """
 
 
@@ -413,6 +426,30 @@ class Crashing(Processes):
         self.await_end_of({"pid": int(guard)})
         self.assertNotIn("killing it", self.log())
         self.stop(worker)
+
+    def test_an_async_task_may_return_an_awaitable(self):
+        self.client.declare("q", max_deliveries=1, keep_results=600)
+        job = self.enqueue("return_awaitable")
+        self.worker()
+        self.assertEqual(self.client.wait(job, timeout=60).ending, "succeeded")
+
+    def test_a_crash_in_flasks_teardown_repeats_the_job(self):
+        self.write("web.py", FLASK_APPLICATION)
+        self.client.declare("q", visibility=6)
+        self.enqueue("quick")
+        self.worker("", "web:tasks")
+        self.events("quick", 2)
+
+    def test_a_guard_that_cannot_start_does_not_hold_up_a_shutdown(self):
+        self.write("slow.py", 'from app import *\nif os.path.exists("stuck"):\n    note("stuck")\n    wait_for("never")')
+        self.client.declare("q", visibility=3600, keep_results=600)
+        worker = self.worker("", "slow:tasks")
+        self.await_log("has started")
+        self.write("stuck")
+        self.enqueue("return_into_crash")
+        self.events("stuck", 2)
+        self.stop(worker)
+        self.assertIn("those jobs may run again", self.log())
 
     def test_the_return_of_a_fork_is_not_its_jobs_success(self):
         self.client.declare("q", visibility=6)

@@ -263,7 +263,6 @@ class WorkerProcess:
                 call.leases[0].extend_at = math.inf
             await sleep(TICK)  # another thread writes the log
             await until(lambda: not any(worker.has_unconfirmed_results() for worker in participants), CONFIRM_WITHIN)
-            self._report(State.FINISHED)
             os._exit(1)
         if not any(worker.has_unconfirmed_results() for worker in participants):
             self._report(State.FINISHED)  # so that no other child is interrupted to make room

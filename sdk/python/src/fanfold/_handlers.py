@@ -6,6 +6,7 @@ import queue
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
+from contextlib import nullcontext
 from contextvars import Context
 from functools import partial
 from typing import Any
@@ -223,6 +224,7 @@ class Handlers:
         self._loop_lock = threading.Lock()
         self._context = context
         self._scope = flask_scope()
+        self.has_teardown = self._scope is not nullcontext  # Flask's teardown functions can still fail a job
         self._error_scope = sentry_scope()  # it also covers on_failure
         self._ended = ended
         self._on_failure = on_failure

@@ -133,11 +133,11 @@ class Child:
         elif self.state >= State.FINISHED:
             if self.silent_for > EXIT_WITHIN:
                 self.kill("has finished, but a thread or a task keeps it from exiting")
+        elif self.is_guard and self.age > 2 * start_time + SETTLE_WITHIN:
+            self.kill("has not been able to send the acks of an ended process, so those jobs may run again")
         elif self.state is State.STARTING:
             if self.age > start_time + freeze_timeout:
                 self.kill(f"is still importing the application after {self.age:.0f} seconds (--freeze-timeout)")
-        elif self.is_guard and self.retiring_for > SETTLE_WITHIN:
-            self.kill("cannot reach the broker with the acks of an ended process, so those jobs may run again")
         elif self.silent_for > freeze_timeout:
             self.kill(f"has been frozen for {freeze_timeout:g} seconds (--freeze-timeout)")
         elif self.silent_for > FROZEN_AFTER or self._guard:
@@ -239,6 +239,7 @@ class Supervisor:
         self._start_time: float | None = None  # the duration of the slowest successful start
         self._warn_at = math.inf
         self._signalled_at: float | None = None
+        self._has_second_signal = False
         self._start_at = 0.0
         self._stopped_at: float | None = None
         self._status = 0
@@ -253,6 +254,8 @@ class Supervisor:
                 self._start_missing()
                 self._isolate_suspects()
                 self._warn_of_shortage()
+            elif self._has_second_signal:
+                self._kill_all("is still running at the second signal")
             elif self._grace is not None and monotonic() > self._stopped_at + self._grace + SETTLE_WITHIN:
                 self._kill_all("is still running after the grace period")
             time.sleep(TICK)
@@ -382,7 +385,7 @@ class Supervisor:
             self._signalled_at = monotonic()
             self._shut_down(number)
         elif monotonic() - self._signalled_at > ECHO:
-            self._kill_all("is still running at the second signal")
+            self._has_second_signal = True
 
     def _shut_down(self, number: int) -> None:
         if self._stopped_at is None:

@@ -325,7 +325,9 @@ class Task(Generic[P, R]):
         """Makes the function's return value the job's result, before middleware can replace it."""
         if returned is not None and inspect.isawaitable(returned):
             return self._keep_awaited(job, returned)
-        value = returned.result() if isinstance(returned, Future) else returned
+        return self._keep_value(job, returned.result() if isinstance(returned, Future) else returned)
+
+    def _keep_value(self, job: Job[bytes], value: object) -> object:
         if not self._tasks._middleware:
             note_return(job._lease, value)
         if job._lease.result and value is not None and not isinstance(value, BaseException):
@@ -333,7 +335,7 @@ class Task(Generic[P, R]):
         return value
 
     async def _keep_awaited(self, job: Job[bytes], work: Awaitable[object]) -> object:
-        return self._keep_result(job, await result_of(work))
+        return self._keep_value(job, await result_of(work))  # the value may be awaitable too, as some ORMs' models are
 
 
 class Tasks:

@@ -69,7 +69,7 @@ observer: ContextVar[Observer | None] = ContextVar("fanfold_observer", default=N
 
 
 def note_return(lease: Lease, value: object) -> None:
-    """Call it only if none of the program's code can fail the job any more."""
+    """Call it only if no middleware of the program can fail the job any more."""
     if worker := current_worker.get():
         worker.note_return(lease, value)
 
@@ -597,7 +597,7 @@ class Worker:
     def note_return(self, lease: Lease, value: object) -> None:
         """Records the return of a task's function at once, because any later step may have to wait for the GIL."""
         counts = is_success(value) and (lease.may_ack_late or not lease.given_up)
-        if not (self._observer and counts and lease in self._leases.held):
+        if not (self._observer and counts and lease in self._leases.held) or self._handlers.has_teardown:
             return
         if lease.result and value is not None:
             lease.result = NOT_ENCODED

@@ -49,7 +49,7 @@ func (c *comparison) warmShare(remaining []workload, left time.Duration) float64
 // needsFullWarmUp reports whether w is in the README's table, or will be the first load on a Java process.
 // If a first warm-up were shortened, the rounds would measure Java's compilers instead of the broker.
 func (c *comparison) needsFullWarmUp(w *workload, earlier []workload) bool {
-	if slices.ContainsFunc(readmeRows, func(row headlineRow) bool { return row.workload == w.name }) {
+	if isInReadme(w.name) {
 		return true
 	}
 	for _, system := range w.systems {

@@ -134,7 +134,7 @@ func TestWarmUpsGetTheTimeThatRoundsLeave(t *testing.T) {
 
 func TestSetsAndWorkloadsCanBeCombined(t *testing.T) {
 	chosen, err := chooseWorkloads("readme,everyday,jobs")
-	if err != nil || len(chosen) != len(sustainedWorkloads)+1 {
+	if err != nil || len(chosen) != len(readmeRows)+1 {
 		t.Errorf("%d workloads are chosen; %v", len(chosen), err)
 	}
 }

@@ -23,7 +23,7 @@ var readmeRows = []headlineRow{
 	{"jobs", []string{recordsPerSecond}, "A queue with 64 publishers and 64 workers: jobs/s"},
 	{"stream", []string{mbPerSecond}, "A stream with a writer and a reader: MB/s"},
 	{"stream-latency", []string{p50, p99}, "From writer to reader at 1,000 records/s: median / p99 in ms"},
-	{"cluster-produce", []string{mbPerSecond}, "Three nodes, a stream with a writer only, in rounds of 2 s: MB/s"},
+	{"cluster-produce-java", []string{mbPerSecond}, "Three nodes, Kafka's Java producer with its defaults, in rounds of 3 s: MB/s"},
 	{"jobs-cluster", []string{recordsPerSecond}, "Three nodes, a queue with 64 publishers and 64 workers: jobs/s"},
 	{"jobs-latency-cluster", []string{p50, p99, p999}, "Three nodes, from publisher to worker at 1,000 jobs/s: median / p99 / p99.9 in ms"},
 	{"perftest-cluster", []string{recordsPerSecond}, "Three nodes, AMQP with 32 publishers and 32 consumers: messages/s"},
@@ -32,7 +32,6 @@ var readmeRows = []headlineRow{
 // shortRows sum up the workloads with short rounds.
 var shortRows = []headlineRow{
 	{"queue-single", []string{recordsPerSecond}, "64 workers take jobs one by one: jobs/s"},
-	{"queue-16", []string{recordsPerSecond}, "16 workers take 500 jobs at a time: jobs/s"},
 	{"queue-latency", []string{p99}, "From publisher to worker at 1,000 jobs/s, p99: ms"},
 	{"amqp-1", []string{recordsPerSecond}, "AMQP, 32 publishers and 32 consumers: messages/s"},
 	{"amqp-worker", []string{recordsPerSecond}, "AMQP, one consumer with prefetch 1: messages/s"},
@@ -40,10 +39,12 @@ var shortRows = []headlineRow{
 	{"produce-1k", []string{mbPerSecond}, "Write a stream in large batches: MB/s"},
 	{"produce-1k", []string{peakMiB}, "The broker's memory during that write: MiB"},
 	{"exchange-64", []string{recordsPerSecond}, "64 writers that wait for each record: records/s"},
-	{"latency-1k", []string{p99}, "From writer to reader at 1,000 records/s, in rounds of 2 s, p99: ms"},
+	{"produce-java", []string{mbPerSecond}, "Kafka's Java producer with its defaults: MB/s"},
+	{"produce-java-slow-disk", []string{mbPerSecond}, "The same with 2 ms added to each sync: MB/s"},
+	{"produce-librdkafka", []string{mbPerSecond}, "librdkafka with its defaults: MB/s"},
 	{"transactions-16", []string{transactionsRate}, "16 writers of transactions: transactions/s"},
 	{"cluster-queue", []string{recordsPerSecond}, "Three nodes, 64 workers take jobs one by one: jobs/s"},
-	{"amqp-1-cluster", []string{recordsPerSecond}, "Three nodes, AMQP with 32 publishers and 32 consumers, in rounds of 2 s: messages/s"},
+	{"cluster-produce-librdkafka", []string{mbPerSecond}, "Three nodes, librdkafka with its defaults: MB/s"},
 	{"failover-kill", []string{gap}, "Three nodes, kill -9 of a leader: pause of a writer that retries after 100 ms, in ms"},
 	{"failover-kill", []string{gapDefaults}, "The same with the default settings of the Go client franz-go"},
 }

@@ -32,7 +32,7 @@ func libraryWorkload(language, title, rival, interpreter, program string) worklo
 	run := func(t *turn) (measured, error) { return t.emptyQueue(interpreter, program) }
 	return workload{
 		name: "library-" + language, title: title, systems: []string{fanfold, rival},
-		plots: []string{recordsPerSecond}, bare: true, duration: 5 * time.Second, run: run,
+		plots: []string{recordsPerSecond}, bare: true, duration: 5 * time.Second, runs: usualRuns, run: run,
 		setUp: func(t *turn) error {
 			if err := t.installPrograms(language); err != nil || t.settings.quick {
 				return err

@@ -55,8 +55,8 @@ func parse(args []string) (options, error) {
 		flags.StringVar(&o.workloads, name, "published", "`NAMES` of workloads, with commas; published (all of bench/RESULTS.md), readme (the README's table), limits (hard cases), all, single (of one node), queue (share groups), sqs, amqp and cluster (of three)")
 	}
 	flags.StringVar(&o.systems, "systems", "all", "`NAMES` of systems, with commas")
-	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 3; latency workloads have 5, and no fewer with -publish; slow workloads have 1, and keep it in -workloads published)")
-	flags.DurationVar(&o.duration, "duration", 0, "what counts of a run (default: 2s, or 5s to 15s for workloads with client libraries)")
+	flags.IntVar(&o.runs, "runs", 0, "rounds that count; each system has its turn in each (default: 3; latency workloads have 5, and no fewer with -publish; some workloads have their own number, and keep it in -workloads published)")
+	flags.DurationVar(&o.duration, "duration", 0, "what counts of a run (default: 2s, or 3s to 15s for workloads with client libraries)")
 	flags.DurationVar(&o.warmup, "warmup", 500*time.Millisecond, "load before that, in each run")
 	flags.DurationVar(&o.warmRun, "warm-run", 4*time.Second, "a run that warms a system in Java up, before the first round; there are more until it gets no faster and Java has compiled what it runs")
 	flags.IntVar(&o.warmRuns, "warm-runs", 60, "the most runs that warm a system up")
@@ -203,7 +203,7 @@ func workloadsNamed(name string) ([]workload, error) {
 	case "published":
 		return chooseWorkloads(strings.Join(published, ","))
 	case "readme":
-		return sustainedWorkloads, nil
+		return chooseWorkloads(strings.Join(readmeWorkloads(), ","))
 	case "limits":
 		return chooseWorkloads(strings.Join(limits, ","))
 	case "all":

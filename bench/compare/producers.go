@@ -26,6 +26,8 @@ const (
 	librdkafkaWarmup = 2 * time.Second
 )
 
+const producerRound = 3 * time.Second
+
 // produceJava has Java's own client write with its defaults.
 func produceJava(t *turn) (measured, error) {
 	kafka := &kafkaServer{cache: cacheDir()}

@@ -16,23 +16,30 @@ import (
 // share a server are adjacent, so that the server starts once and is rarely idle beside other measurements.
 var published = []string{
 	// Most workloads without a warm-up come first, so that -within knows how much time is left for warm-ups.
-	"everyday-cluster", "library-typescript-latency", "jobs-latency-cluster", "jobs-cluster", "perftest-cluster",
-	"cluster-queue", "amqp-1-cluster", "amqp-worker-cluster", "amqp-prefetch-cluster",
-	"queue-http", "sqs-single-cluster", "amqp-backlogs", "amqp-fanout", "partitions-idle-400", "partitions-idle", "queues-start",
-	"library-typescript", "library-python", "amqp-declare", "amqp-1", "amqp-worker", "amqp-workers-8", "everyday", "jobs",
+	"everyday-cluster", "zones-latency", "jobs-latency-cluster", "jobs-cluster", "perftest-cluster", "cluster-queue",
+	"partitions-idle", "queues-start",
+	"library-typescript", "library-python-tasks", "amqp-declare", "amqp-1", "amqp-worker", "jobs",
 
 	// Each workload also warms Kafka up for the next. A heavy load does that much faster than a light one.
-	"queue-single", "queue-latency", "exchange-64", "stream-latency", "latency-1k",
-	"sqs-single", "cluster-latency",
+	"queue-single", "queue-latency", "exchange-64", "stream-latency", "sqs-single", "cluster-latency",
 
 	// Bulk writes follow all measurements of latency, because the disk is slow for a while afterwards.
 	// The stream writes the most, so it is last.
-	"cluster-produce", "failover-kill", "recovery",
-	"transactions-16", "queue-16", "produce-java", "produce-1k", "consume-disk", "stream",
+	"cluster-produce-java", "cluster-produce-librdkafka", "failover-kill", "recovery", "transactions-16",
+	"produce-java-slow-disk", "produce-java", "produce-librdkafka", "produce-1k", "consume-disk", "stream",
 }
 
 // limits are the workloads in which Fanfold has the least lead, or that take it to a large size.
 var limits = []string{"cluster-queue", "amqp-prefetch-cluster", "queue-http", "sqs-single", "cluster-latency", "queues-start", "partitions-idle"}
+
+// readmeWorkloads are those of the README's table, in the order in which they are measured.
+func readmeWorkloads() []string {
+	return slices.DeleteFunc(slices.Clone(published), func(name string) bool { return !isInReadme(name) })
+}
+
+func isInReadme(workload string) bool {
+	return slices.ContainsFunc(readmeRows, func(row headlineRow) bool { return row.workload == workload })
+}
 
 // pageOrder has all workloads that bench/RESULTS.md may have. Some are in it twice, and the first place counts.
 func pageOrder() []string {
@@ -40,7 +47,7 @@ func pageOrder() []string {
 	for _, row := range readmeRows {
 		names = append(names, row.workload)
 	}
-	names = append(names, "everyday", "everyday-cluster", "library-typescript-latency")
+	names = append(names, "everyday-cluster", "zones-latency")
 	for _, row := range shortRows {
 		names = append(names, row.workload)
 	}

@@ -13,8 +13,8 @@ import (
 // The release that today's Fanfold is compared with. The published results in bench/results carry its version in a
 // system's name, so change it only together with new measurements.
 const (
-	earlierVersion = "0.6"
-	earlierCommit  = "6f1b94f2e3d9"
+	earlierVersion = "0.7"
+	earlierCommit  = "5d26893da209"
 )
 
 // earlierRelease is that release of Fanfold. It is built once from Git's history, and then cached.

@@ -102,7 +102,7 @@ func (p *report) text(plots string) string {
 		fmt.Fprintln(b, readme)
 	}
 	if headline := p.headline(shortRows, ""); headline != "" {
-		fmt.Fprint(b, "The following workloads run for about two seconds per round, and many use no client library. Expect lower throughput under sustained load.\n\n")
+		fmt.Fprint(b, "The following workloads run for two or three seconds per round, and many use no client library. Expect lower throughput under sustained load.\n\n")
 		fmt.Fprint(b, headline, "\nMedians, with messages of 1 KiB. Throughput can vary by 20% or more between rounds, and p99 latency severalfold. Each row links to the ranges.\n\n")
 	}
 	fmt.Fprintf(b, "Brokers and clients share one machine: %s. Each workload lists its date, commit and command.\n\n", first.Machine)

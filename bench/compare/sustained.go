@@ -17,8 +17,8 @@ const longRound = 15 * time.Second
 
 var replicating = []string{fanfold, rabbitmq}
 
-// sustainedWorkloads are those of the README. Each broker has its usual client library, and publishers and
-// workers run at the same time. The stream is last, because the disk is slow for a while after it.
+// sustainedWorkloads have long rounds. Each broker has its usual client library, and publishers and workers run at the
+// same time. The stream is last, because the disk is slow for a while after it.
 var sustainedWorkloads = []workload{
 	{
 		name: "jobs", title: "64 publishers and 64 workers on one queue, jobs of 1 KiB", systems: amqpSystems,

@@ -44,6 +44,7 @@ func (c *comparison) warm(w *workload, contenders []*contender, next func(*conte
 		done, err := warmUp(metricNamed(w.plots[0]), c.warmRuns, limit, func() (measured, error) {
 			t := next(s)
 			t.settings.duration = c.warmRun
+			t.settings.runs = 1 // a series would otherwise measure all its rounds
 			m, err := c.takeCompiling(w, t)
 			if err == nil {
 				fmt.Fprintf(c.out, "  warm-up  %-22s %s, compilers %.2f cores\n", s.title(), m.text(w), m.Values[compilerCores])

@@ -90,15 +90,16 @@ var singleWorkloads = []workload{
 	},
 	{
 		name: "produce-java", title: "Write 1 KiB records with Java's own client, its defaults, 8 partitions", systems: pair,
-		plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
 	},
 	{
 		name: "produce-java-slow-disk", title: "Write 1 KiB records with Java's own client, with 2 ms added to each sync",
-		systems: with(pair, fanfoldRelease), conditions: slowDisk, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+		systems: with(pair, fanfoldRelease), conditions: slowDisk, warm: 25 * time.Second,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
 	},
 	{
 		name: "produce-librdkafka", title: "Write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
-		plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
 	},
 	{
 		name: "exchange-64", title: "64 connections with one record of 1 KiB in flight each, no linger", systems: with(writers, fanfoldUnsynced),
@@ -106,7 +107,7 @@ var singleWorkloads = []workload{
 	},
 	{
 		name: "consume-disk", title: "Read 1 KiB records that are not in memory, 8 partitions, 1 reader", systems: readers,
-		warm: 5 * time.Second, plots: []string{cpuPerGB, mbPerSecond}, setUp: fillForReaders, run: consumeFromDisk,
+		warm: 5 * time.Second, runs: usualRuns, plots: []string{cpuPerGB, mbPerSecond}, setUp: fillForReaders, run: consumeFromDisk,
 	},
 	{
 		name: "consume-tls", title: "Read 1 KiB records, TLS 1.3 with TLS_AES_128_GCM_SHA256, 8 partitions, 1 connection", systems: pair,

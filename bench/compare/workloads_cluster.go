@@ -20,11 +20,12 @@ var clusterWorkloads = []workload{
 	},
 	{
 		name: "cluster-produce-java", title: "Three nodes: write 1 KiB records with Java's own client, its defaults, 8 partitions", systems: pair,
-		nodes: clusterSize, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+		nodes: clusterSize, warm: 30 * time.Second,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
 	},
 	{
 		name: "cluster-produce-librdkafka", title: "Three nodes: write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
-		nodes: clusterSize, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
+		nodes: clusterSize, duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
 	},
 	{
 		name: "zones-latency", title: "Three nodes that are 2 ms apart: 100 jobs a second of 1 KiB over HTTP, from a publisher to a waiting worker",
@@ -45,7 +46,7 @@ var clusterWorkloads = []workload{
 	},
 	{
 		name: "failover-kill", title: "Three nodes: kill -9 of a leader, until each of its partitions acknowledges again", systems: pair,
-		nodes: clusterSize, plots: []string{gap, gapDefaults}, partitions: failoverPartitions, run: failover(killed, patientWriter, defaultWriter),
+		nodes: clusterSize, runs: usualRuns, plots: []string{gap, gapDefaults}, partitions: failoverPartitions, run: failover(killed, patientWriter, defaultWriter),
 	},
 	{
 		name: "failover-stop", title: "Three nodes: SIGSTOP of a leader, seen by a client whose requests time out after 500 ms", systems: pair,

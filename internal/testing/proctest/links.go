@@ -1,6 +1,7 @@
 package proctest
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -247,13 +248,14 @@ func (l *Links) carry(d direction, dst, src net.Conn, first []byte) {
 
 // read passes on what src sends until it ends. It reports whether the end was a normal one.
 func (l *Links) read(d direction, src net.Conn, first []byte, chunks chan<- chunk) (orderly bool) {
+	buf := make([]byte, 32<<10)
 	for {
 		if len(first) > 0 {
 			chunks <- chunk{first, time.Now().Add(l.delay(d))}
 		}
-		first = make([]byte, 32<<10)
-		n, err := src.Read(first)
-		if first = first[:n]; err != nil && n == 0 {
+		n, err := src.Read(buf)
+		first = bytes.Clone(buf[:n])
+		if err != nil && n == 0 {
 			return errors.Is(err, io.EOF)
 		}
 	}

@@ -253,10 +253,12 @@ func (c *comparison) rounds(ctx context.Context, w *workload, contenders []*cont
 	settings := c.settingsFor(w)
 	r.RoundSeconds = settings.duration.Seconds()
 	turns := 0 // each has a topic of its own: a cluster takes a while to delete one
+	var producer producerProcess
+	defer producer.stop()
 	turnOf := func(s *contender, round int) *turn {
 		turns++
 		return &turn{
-			ctx: ctx, server: s.server, settings: settings, round: round, kept: &s.kept,
+			ctx: ctx, server: s.server, settings: settings, round: round, kept: &s.kept, producer: &producer,
 			topic: fmt.Sprintf("%s-%d", w.name, turns),
 		}
 	}

@@ -7,7 +7,7 @@
 //	go run ./bench/compare                                    what bench/RESULTS.md has
 //	go run ./bench/compare -continue                          the rest of a run that was interrupted, or had failures
 //	go run ./bench/compare -warm 5                            the whole run, with five times the warm-up for brokers in Java
-//	go run ./bench/compare -publish -runs 2 -idle 8s -within 40m   the whole run, with a time budget
+//	go run ./bench/compare -publish -idle 8s -within 50m      the whole run, with a time budget
 //	go run ./bench/compare -workloads readme -publish         the README's table
 //	go run ./bench/compare -workloads limits -before ../old   the hard cases: before, now and a rival
 //	go run ./bench/compare -list                              the workloads

@@ -82,6 +82,20 @@ func (t *turn) perfTestRounds(report *perfTestReport, warmup, each time.Duration
 	})
 }
 
+// series measures all rounds of a workload with one run of PerfTest.
+func (t *turn) series(round func() (sample, error)) (measured, error) {
+	var all []sample
+	for range t.settings.runs {
+		values, err := round()
+		if err != nil {
+			return measured{}, err
+		}
+		delete(values, clientCores) // they are this process's
+		all = append(all, values)
+	}
+	return measured{Values: all[0], later: all[1:]}, nil
+}
+
 // perfTestReport reads PerfTest's output.
 type perfTestReport struct {
 	lines   *bufio.Scanner

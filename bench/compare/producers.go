@@ -4,10 +4,12 @@ package main
 
 import (
 	"bufio"
+	"context"
 	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,16 +22,19 @@ import (
 //go:embed java/ProduceLoad.java
 var javaLoad []byte
 
-// How long a producer writes before the first round. Java must compile its client first.
+// How long a producer writes before a round. Before its first round, Java must also compile its client.
 const (
-	javaWarmup       = 8 * time.Second
-	librdkafkaWarmup = 2 * time.Second
+	producerWarmup  = time.Second
+	firstJavaWarmup = 8 * time.Second
 )
 
 const producerRound = 3 * time.Second
 
 // produceJava has Java's own client write with its defaults.
 func produceJava(t *turn) (measured, error) {
+	if t.producer.cmd != nil {
+		return t.runProducer(producerWarmup)
+	}
 	kafka := &kafkaServer{cache: cacheDir()}
 	if _, err := kafka.install(t.ctx); err != nil {
 		return measured{}, err
@@ -38,78 +43,105 @@ func produceJava(t *turn) (measured, error) {
 	if err := os.WriteFile(source, javaLoad, 0o644); err != nil {
 		return measured{}, err
 	}
-	return t.runProducer(javaWarmup, kafka.java, "-Xmx512m", "-cp", filepath.Join(kafka.lib(), "*"), source)
+	if err := t.producer.start(kafka.java, "-Xmx512m", "-cp", filepath.Join(kafka.lib(), "*"), source); err != nil {
+		return measured{}, err
+	}
+	return t.runProducer(firstJavaWarmup)
 }
 
 // produceLibrdkafka has librdkafka write with its defaults, through its Python binding.
 func produceLibrdkafka(t *turn) (measured, error) {
+	if t.producer.cmd != nil {
+		return t.runProducer(producerWarmup)
+	}
 	if err := t.installPrograms("python"); err != nil {
 		return measured{}, err
 	}
-	return t.runProducer(librdkafkaWarmup, filepath.Join(t.programDir(), "venv/bin/python"), filepath.Join(t.programDir(), "produce.py"))
+	if err := t.producer.start(filepath.Join(t.programDir(), "venv/bin/python"), filepath.Join(t.programDir(), "produce.py")); err != nil {
+		return measured{}, err
+	}
+	return t.runProducer(producerWarmup)
 }
 
-// runProducer measures all rounds of a program that has the arguments and the output of ProduceLoad.java.
-func (t *turn) runProducer(warmup time.Duration, program string, args ...string) (measured, error) {
-	if t.settings.quick {
-		warmup = time.Second
+// producerProcess is a running program with the input and output that ProduceLoad.java describes. All turns of a
+// workload share it, so the brokers can alternate although Java takes many seconds to reach its speed.
+type producerProcess struct {
+	cmd    *exec.Cmd // nil unless it is running
+	input  io.Writer
+	output *bufio.Scanner
+	stderr strings.Builder
+}
+
+func (p *producerProcess) start(program string, args ...string) (err error) {
+	cmd := exec.Command(program, args...)
+	cmd.Stderr = &p.stderr
+	if p.input, err = cmd.StdinPipe(); err != nil {
+		return err
 	}
-	args = append(args, strings.Join(t.server.seeds(), ","), t.topic, "1024",
-		fmt.Sprint(warmup.Milliseconds()), fmt.Sprint(t.settings.duration.Milliseconds()), fmt.Sprint(t.settings.runs))
-	cmd := exec.CommandContext(t.ctx, program, args...)
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	out, err := cmd.StdoutPipe()
+	output, err := cmd.StdoutPipe()
 	if err != nil {
-		return measured{}, err
+		return err
 	}
 	if err := cmd.Start(); err != nil {
-		return measured{}, err
+		return err
 	}
-	m, err := t.producerRounds(bufio.NewScanner(out))
-	if err := errors.Join(err, cmd.Wait()); err != nil {
-		return m, fmt.Errorf("run the producer: %w\n%s", err, &stderr)
+	p.cmd = cmd
+	p.output = bufio.NewScanner(output)
+	return nil
+}
+
+func (p *producerProcess) stop() {
+	if p.cmd == nil {
+		return
+	}
+	_ = p.cmd.Process.Kill() // it may have ended
+	_ = p.cmd.Wait()         // it reports that it was killed
+	p.cmd = nil
+}
+
+// read decodes the program's next line of JSON. Its other lines are its log.
+func (p *producerProcess) read(into any) error {
+	for p.output.Scan() {
+		if strings.HasPrefix(p.output.Text(), "{") {
+			return json.Unmarshal(p.output.Bytes(), into)
+		}
+	}
+	return errors.New("its output ends early")
+}
+
+// runProducer has the running producer write one round to the turn's topic, and verifies the topic.
+func (t *turn) runProducer(warmup time.Duration) (measured, error) {
+	if t.settings.quick {
+		warmup = producerWarmup
+	}
+	process := t.producer.cmd.Process
+	keepAlive := context.AfterFunc(t.ctx, func() { _ = process.Kill() })
+	defer keepAlive()
+	m, err := t.measureProducer(warmup)
+	if err != nil {
+		t.producer.stop() // its stderr is complete only then
+		return m, fmt.Errorf("run the producer: %w\n%s", errors.Join(err, t.ctx.Err()), &t.producer.stderr)
 	}
 	return m, t.verify(t.topic, *m.Verified)
 }
 
-// producerRounds follows the output that ProduceLoad.java describes.
-func (t *turn) producerRounds(lines *bufio.Scanner) (measured, error) {
-	next := func(into any) error {
-		for lines.Scan() {
-			if strings.HasPrefix(lines.Text(), "{") { // the rest is its log
-				return json.Unmarshal(lines.Bytes(), into)
-			}
-		}
-		return errors.New("its output ends early")
-	}
-	var r bench.Result
-	if err := next(&r); err != nil {
+func (t *turn) measureProducer(warmup time.Duration) (measured, error) {
+	const recordBytes = 1024
+	p := t.producer
+	brokers := strings.Join(t.server.seeds(), ",")
+	if _, err := fmt.Fprintln(p.input, brokers, t.topic, recordBytes, warmup.Milliseconds(), t.settings.duration.Milliseconds()); err != nil {
 		return measured{}, err
 	}
-	m, err := t.series(func() (sample, error) {
-		s, w := watch(t.server.pids()...)
-		w.Begin()
-		err := next(&r)
-		w.End()
-		values := sample{mbPerSecond: float64(r.Bytes) / r.Seconds / 1e6}
-		s.into(values, r.Bytes)
-		return values, errors.Join(err, s.err)
-	})
-	m.Verified = &bench.Sum{}
-	return m, errors.Join(err, next(m.Verified))
-}
-
-// series measures all rounds of a workload whose client is one other process.
-func (t *turn) series(round func() (sample, error)) (measured, error) {
-	var all []sample
-	for range t.settings.runs {
-		values, err := round()
-		if err != nil {
-			return measured{}, err
-		}
-		delete(values, clientCores) // they are this process's
-		all = append(all, values)
+	var r bench.Result
+	if err := p.read(&r); err != nil { // the warm-up
+		return measured{}, err
 	}
-	return measured{Values: all[0], later: all[1:]}, nil
+	s, w := watch(t.server.pids()...)
+	w.Begin()
+	err := p.read(&r)
+	w.End()
+	m := measured{Values: sample{mbPerSecond: float64(r.Bytes) / r.Seconds / 1e6}, Verified: &bench.Sum{}}
+	s.into(m.Values, r.Bytes)
+	delete(m.Values, clientCores) // they are this process's
+	return m, errors.Join(err, s.err, p.read(m.Verified))
 }

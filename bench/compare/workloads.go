@@ -45,6 +45,7 @@ type turn struct {
 	topic    string // of this turn alone; created before, unless the workload is cold
 	round    int    // 0 is the warm-up
 	kept     *kept  // of this system
+	producer *producerProcess
 }
 
 // kept is what a system's turns of a workload hand on.
@@ -90,16 +91,16 @@ var singleWorkloads = []workload{
 	},
 	{
 		name: "produce-java", title: "Write 1 KiB records with Java's own client, its defaults, 8 partitions", systems: pair,
-		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+		warm: 45 * time.Second, duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava,
 	},
 	{
 		name: "produce-java-slow-disk", title: "Write 1 KiB records with Java's own client, with 2 ms added to each sync",
-		systems: with(pair, fanfoldRelease), conditions: slowDisk, warm: 25 * time.Second,
-		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+		systems: []string{fanfold, fanfoldRelease}, conditions: slowDisk,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava,
 	},
 	{
 		name: "produce-librdkafka", title: "Write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
-		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka,
 	},
 	{
 		name: "exchange-64", title: "64 connections with one record of 1 KiB in flight each, no linger", systems: with(writers, fanfoldUnsynced),

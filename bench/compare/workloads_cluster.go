@@ -21,11 +21,11 @@ var clusterWorkloads = []workload{
 	{
 		name: "cluster-produce-java", title: "Three nodes: write 1 KiB records with Java's own client, its defaults, 8 partitions", systems: pair,
 		nodes: clusterSize, warm: 30 * time.Second,
-		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava, series: true,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceJava,
 	},
 	{
 		name: "cluster-produce-librdkafka", title: "Three nodes: write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
-		nodes: clusterSize, duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka, series: true,
+		nodes: clusterSize, duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka,
 	},
 	{
 		name: "zones-latency", title: "Three nodes that are 2 ms apart: 100 jobs a second of 1 KiB over HTTP, from a publisher to a waiting worker",

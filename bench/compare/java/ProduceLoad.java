@@ -1,6 +1,7 @@
 import java.nio.ByteBuffer;
 import java.util.Properties;
 import java.util.Random;
+import java.util.Scanner;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.zip.CRC32C;
@@ -9,17 +10,22 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Writes to a topic as fast as Java's client does with its defaults. Arguments:
- * broker, topic, bytes of a value, milliseconds of warm-up, milliseconds of a round,
- * rounds. Prints a line of JSON after the warm-up and after each round, and then one
- * with the count and checksum of all that was acknowledged.
+ * Writes to topics as fast as Java's client does with its defaults. Each line of input asks for one
+ * round: brokers, topic, bytes of a value, milliseconds of warm-up, milliseconds of the round.
+ * Prints a line of JSON after the warm-up and after the round, and then one with the count and
+ * checksum of all that was acknowledged.
  */
 public final class ProduceLoad {
     public static void main(String[] args) throws Exception {
-        int size = Integer.parseInt(args[2]);
-        long warmup = Long.parseLong(args[3]), counted = Long.parseLong(args[4]);
+        Scanner input = new Scanner(System.in);
+        while (input.hasNext()) {
+            measure(input.next(), input.next(), input.nextInt(), input.nextLong(), input.nextLong());
+        }
+    }
+
+    private static void measure(String brokers, String topic, int size, long warmup, long counted) throws Exception {
         Properties config = new Properties();
-        config.put("bootstrap.servers", args[0]);
+        config.put("bootstrap.servers", brokers);
         byte[] noise = new byte[8 << 20];
         new Random(2026).nextBytes(noise);
         AtomicLong records = new AtomicLong(), hash = new AtomicLong();
@@ -27,9 +33,9 @@ public final class ProduceLoad {
         try (KafkaProducer<byte[], byte[]> producer =
                 new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
             long number = 0;
-            for (int round = 0; round <= Integer.parseInt(args[5]); round++) {
+            for (long millis : new long[] {warmup, counted}) {
                 long before = records.get(), began = System.nanoTime();
-                number = write(producer, args[1], size, noise, number, round == 0 ? warmup : counted, records, hash, failure);
+                number = write(producer, topic, size, noise, number, millis, records, hash, failure);
                 double seconds = (System.nanoTime() - began) / 1e9;
                 say("{\"bytes\":" + (records.get() - before) * size + ",\"seconds\":" + seconds + "}");
             }

@@ -1,7 +1,7 @@
-"""produce.py BROKERS TOPIC BYTES WARMUP_MS ROUND_MS ROUNDS writes as fast as librdkafka does with its defaults.
+"""Writes to topics as fast as librdkafka does with its defaults.
 
-It prints the same lines as java/ProduceLoad.java. All records have one value and no callback, so that the time goes
-to librdkafka and not to Python. The caller reads the topic back, which shows a record that has failed.
+It has the same input and output as java/ProduceLoad.java. All records have one value and no callback, so that the time
+goes to librdkafka and not to Python. The caller reads the topic back, which shows a record that has failed.
 """
 
 import json
@@ -10,10 +10,6 @@ import sys
 import time
 
 from confluent_kafka import Producer
-
-TOPIC = sys.argv[2]
-SIZE, WARMUP_MS, ROUND_MS, ROUNDS = map(int, sys.argv[3:])
-VALUE = random.Random(2026).randbytes(SIZE)
 
 
 def crc32c(data: bytes) -> int:
@@ -25,13 +21,13 @@ def crc32c(data: bytes) -> int:
     return crc ^ 0xFFFFFFFF
 
 
-def write_until(producer: Producer, end: float) -> int:
+def write_until(producer: Producer, topic: str, value: bytes, end: float) -> int:
     """Returns the number of records that librdkafka has accepted."""
     count = 0
     while time.monotonic() < end:
         try:
             for _ in range(100):
-                producer.produce(TOPIC, VALUE)
+                producer.produce(topic, value)
                 count += 1
             producer.poll(0)
         except BufferError:
@@ -39,18 +35,25 @@ def write_until(producer: Producer, end: float) -> int:
     return count
 
 
-def main() -> None:
-    producer = Producer({"bootstrap.servers": sys.argv[1]})
+def measure(brokers: str, topic: str, size: int, warmup_ms: int, round_ms: int) -> None:
+    value = random.Random(2026).randbytes(size)
+    producer = Producer({"bootstrap.servers": brokers})
     accepted = 0
-    for millis in [WARMUP_MS] + [ROUND_MS] * ROUNDS:
+    for millis in (warmup_ms, round_ms):
         began = time.monotonic()
         before = accepted - len(producer)
-        accepted += write_until(producer, began + millis / 1000)
+        accepted += write_until(producer, topic, value, began + millis / 1000)
         acknowledged = accepted - len(producer) - before
-        print(json.dumps({"bytes": acknowledged * SIZE, "seconds": time.monotonic() - began}), flush=True)
+        print(json.dumps({"bytes": acknowledged * size, "seconds": time.monotonic() - began}), flush=True)
     producer.flush()
-    checksum = accepted * crc32c(VALUE) * 0x9E3779B97F4A7C15 % (1 << 64)
-    print(json.dumps({"records": accepted, "checksum": f"{checksum:016x}"}))
+    checksum = accepted * crc32c(value) * 0x9E3779B97F4A7C15 % (1 << 64)
+    print(json.dumps({"records": accepted, "checksum": f"{checksum:016x}"}), flush=True)
+
+
+def main() -> None:
+    for line in sys.stdin:
+        brokers, topic, *numbers = line.split()
+        measure(brokers, topic, *map(int, numbers))
 
 
 main()

@@ -38,7 +38,7 @@ cross: ## check the types for linux, darwin and windows on amd64 and arm64
 interop: ## the other languages' clients, with part of Go's source tree
 	bash interop/run.sh --quick
 
-bench: ## Fanfold beside other brokers, in about an hour: bench/RESULTS.md
+bench: ## Fanfold beside other brokers, in over an hour: bench/RESULTS.md
 	go run ./bench/compare
 
 ci: ## the gate, which each change must pass

@@ -70,7 +70,7 @@ func TestAContinuedRunKeepsOnlyResultsOfItsCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := &comparison{options: options{out: dir, resume: true}, versions: map[string]string{fanfold: "new"}}
+	c := &comparison{options: options{out: dir, resume: true}, out: io.Discard, versions: map[string]string{fanfold: "new"}}
 	left, err := c.remaining([]workload{{name: "done"}, {name: "stale"}, {name: "missing"}})
 	if err != nil || len(left) != 2 || left[0].name != "stale" {
 		t.Errorf("left are %v; %v", left, err)
@@ -110,7 +110,7 @@ func TestWarmUpsGetTheTimeThatRoundsLeave(t *testing.T) {
 	const warm = 100 * time.Second
 	remaining := []workload{
 		{name: "queue-single", systems: pair, warm: warm},
-		{name: "latency-1k", systems: pair, warm: warm},
+		{name: "queue-latency", systems: pair, warm: warm},
 		{name: "sqs-single", systems: []string{fanfold, elasticmq}, warm: warm, runs: 1},
 	}
 	if got := c.warmShare(remaining, -time.Minute); got != 1 {

@@ -39,6 +39,9 @@ func (c *comparison) open(ctx context.Context, chosen []workload) error {
 	if err := c.checkTree(ctx, tree); err != nil {
 		return err
 	}
+	if err := checkStrace(chosen); err != nil {
+		return err
+	}
 	if c.work, err = os.MkdirTemp(c.dir, "fanfold-compare-"); err != nil {
 		return err
 	}
@@ -142,6 +145,7 @@ func (c *comparison) remaining(chosen []workload) (left []workload, _ error) {
 			return nil, err
 		}
 		if c.resume && r != nil && r.Versions[fanfold] == c.versions[fanfold] {
+			fmt.Fprintf(c.out, "%s: already measured at this commit\n", w.name)
 			continue
 		}
 		if err := w.removeResults(dir); err != nil {
@@ -241,7 +245,7 @@ func (o *options) settingsFor(w *workload) settings {
 	}
 	isPublished := o.publish || o.whole
 	isLatency := slices.Contains(w.plots, p99)
-	isShort := s.duration <= usualRound && w.runs == 0
+	isShort := s.duration <= producerRound && (w.runs == 0 || w.runs == steadyRuns)
 	if isLatency && o.runs == 0 || isPublished && (isLatency || isShort) {
 		s.runs = max(s.runs, steadyRuns)
 	}

@@ -22,6 +22,19 @@ var (
 	threeZones = conditions{roundTrip: 2 * time.Millisecond}
 )
 
+// checkStrace fails before anything is measured if a workload needs strace, and it is not installed.
+func checkStrace(chosen []workload) error {
+	for _, w := range chosen {
+		if w.conditions.syncDelay == 0 {
+			continue
+		}
+		if _, err := exec.LookPath("strace"); err != nil {
+			return fmt.Errorf("the %s workload needs strace 5.6 or later: %w", w.name, err)
+		}
+	}
+	return nil
+}
+
 // withSlowSyncs returns a command that runs cmd under strace, which delays the return from each sync. That needs no
 // privileges, and works for any broker. The broker stays the direct child, so its process id can be measured and killed.
 func withSlowSyncs(cmd *exec.Cmd, delay time.Duration) *exec.Cmd {

@@ -58,7 +58,7 @@ func (p *report) readme(page string) string {
 	s := p.sections[0]
 	text := fmt.Sprintf("%s\nMedians of %s of %g s, with messages of 1 KiB, on %d cores that brokers and clients share. One node, unless a row says three.\n",
 		grid, p.readmeRounds(), s.RoundSeconds, s.Machine.Cores)
-	text += "Publishers and workers run at the same time. Queues use each broker's own Go library, of which only Fanfold's batches. Streams use franz-go unless the row names a client, and AMQP uses RabbitMQ's PerfTest.\n"
+	text += "Publishers and workers run at the same time. The queue workloads use each broker's Go library, and only Fanfold's library batches jobs and acks. Streams use franz-go unless the row names a client, and AMQP uses RabbitMQ's PerfTest.\n"
 	if strings.Contains(grid, notWarm) {
 		text += "A broker in Java that is marked \"not warm\" was still compiling, and would get faster.\n"
 	}

@@ -238,8 +238,12 @@ func list(out io.Writer) {
 // sourceTree is the root of the module.
 func sourceTree(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}").Output()
+	tree := strings.TrimSpace(string(out))
+	if err == nil && tree == "" {
+		err = errors.New("the working directory is in no Go module")
+	}
 	if err != nil {
 		return "", fmt.Errorf("find the source tree (run this in it): %w", err)
 	}
-	return filepath.Clean(strings.TrimSpace(string(out))), nil
+	return filepath.Clean(tree), nil
 }

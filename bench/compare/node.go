@@ -101,6 +101,7 @@ func (n *node) launch() error {
 	}
 	n.cmd.Stdout, n.cmd.Stderr = log, log
 	if err := n.cmd.Start(); err != nil {
+		n.cmd = nil
 		return fmt.Errorf("start %s: %w", n.system.name(), err)
 	}
 	gone := make(chan struct{})

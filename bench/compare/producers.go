@@ -106,7 +106,7 @@ func (p *producerProcess) read(into any) error {
 			return json.Unmarshal(p.output.Bytes(), into)
 		}
 	}
-	return errors.New("its output ends early")
+	return errors.New("it has exited before the end of the round")
 }
 
 // runProducer has the running producer write one round to the turn's topic, and verifies the topic.
@@ -114,15 +114,37 @@ func (t *turn) runProducer(warmup time.Duration) (measured, error) {
 	if t.settings.quick {
 		warmup = producerWarmup
 	}
+	ctx, cancel := t.untilANodeExits()
+	defer cancel()
 	process := t.producer.cmd.Process
-	keepAlive := context.AfterFunc(t.ctx, func() { _ = process.Kill() })
+	keepAlive := context.AfterFunc(ctx, func() { _ = process.Kill() })
 	defer keepAlive()
 	m, err := t.measureProducer(warmup)
+	if ctx.Err() != nil {
+		t.producer.stop()
+		return m, context.Cause(ctx)
+	}
 	if err != nil {
 		t.producer.stop() // its stderr is complete only then
-		return m, fmt.Errorf("run the producer: %w\n%s", errors.Join(err, t.ctx.Err()), &t.producer.stderr)
+		return m, fmt.Errorf("run the producer: %w\n%s", err, &t.producer.stderr)
 	}
 	return m, t.verify(t.topic, *m.Verified)
+}
+
+// untilANodeExits returns the turn's context, which also ends if a broker exits. A producer would retry for minutes.
+func (t *turn) untilANodeExits() (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(t.ctx)
+	for _, n := range t.server.nodes {
+		gone := n.gone
+		go func() {
+			select {
+			case <-gone:
+				cancel(fmt.Errorf("node %d has exited, and its output ends:\n%s", n.number, n.tail()))
+			case <-ctx.Done():
+			}
+		}()
+	}
+	return ctx, func() { cancel(nil) }
 }
 
 func (t *turn) measureProducer(warmup time.Duration) (measured, error) {
@@ -140,8 +162,11 @@ func (t *turn) measureProducer(warmup time.Duration) (measured, error) {
 	w.Begin()
 	err := p.read(&r)
 	w.End()
+	if err != nil {
+		return measured{}, err
+	}
 	m := measured{Values: sample{mbPerSecond: float64(r.Bytes) / r.Seconds / 1e6}, Verified: &bench.Sum{}}
 	s.into(m.Values, r.Bytes)
 	delete(m.Values, clientCores) // they are this process's
-	return m, errors.Join(err, s.err, p.read(m.Verified))
+	return m, errors.Join(s.err, p.read(m.Verified))
 }

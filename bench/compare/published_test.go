@@ -47,3 +47,21 @@ func TestPublishingRemovesOlderResultsFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestPublishedProducersKeepTheirRounds(t *testing.T) {
+	o, err := parse(strings.Fields("-publish -runs 2 -workloads readme"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := o.settingsFor(&workload{duration: producerRound, runs: steadyRuns}).runs; got != steadyRuns {
+		t.Errorf("short rounds would be published from %d rounds, want %d", got, steadyRuns)
+	}
+}
+
+func TestMissingStraceIsReportedBeforeMeasuring(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	err := checkStrace([]workload{{name: "plain"}, {name: "slow", conditions: slowDisk}})
+	if err == nil || !strings.Contains(err.Error(), "the slow workload needs strace") {
+		t.Errorf("got %v", err)
+	}
+}

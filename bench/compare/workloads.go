@@ -100,7 +100,7 @@ var singleWorkloads = []workload{
 	},
 	{
 		name: "produce-librdkafka", title: "Write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
-		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka,
+		warm: 10 * time.Second, duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka,
 	},
 	{
 		name: "exchange-64", title: "64 connections with one record of 1 KiB in flight each, no linger", systems: with(writers, fanfoldUnsynced),
@@ -108,7 +108,7 @@ var singleWorkloads = []workload{
 	},
 	{
 		name: "consume-disk", title: "Read 1 KiB records that are not in memory, 8 partitions, 1 reader", systems: readers,
-		warm: 5 * time.Second, runs: usualRuns, plots: []string{cpuPerGB, mbPerSecond}, setUp: fillForReaders, run: consumeFromDisk,
+		warm: 5 * time.Second, plots: []string{cpuPerGB, mbPerSecond}, setUp: fillForReaders, run: consumeFromDisk,
 	},
 	{
 		name: "consume-tls", title: "Read 1 KiB records, TLS 1.3 with TLS_AES_128_GCM_SHA256, 8 partitions, 1 connection", systems: pair,

@@ -25,7 +25,8 @@ var clusterWorkloads = []workload{
 	},
 	{
 		name: "cluster-produce-librdkafka", title: "Three nodes: write 1 KiB records with librdkafka, its defaults, 8 partitions", systems: pair,
-		nodes: clusterSize, duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka,
+		nodes: clusterSize, warm: 10 * time.Second,
+		duration: producerRound, runs: steadyRuns, plots: []string{mbPerSecond, cpuPerGB}, run: produceLibrdkafka,
 	},
 	{
 		name: "zones-latency", title: "Three nodes that are 2 ms apart: 100 jobs a second of 1 KiB over HTTP, from a publisher to a waiting worker",

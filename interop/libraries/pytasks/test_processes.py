@@ -291,6 +291,7 @@ class Stopping(Processes):
         self.broker.await_success("other")
 
     def test_sighup_is_a_shutdown_unless_it_was_ignored(self):
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the test itself may run under nohup
         self.enqueue("hold", "other")
         worker = self.worker()
         self.events("hold")

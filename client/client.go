@@ -193,16 +193,18 @@ func (c *Client) Close() error {
 // dialErrors remembers why no broker can be reached. franz-go retries, and tells only that
 // the time is over.
 type dialErrors struct {
-	mu   sync.Mutex
-	last error // nil: the last connection was made
+	mu     sync.Mutex
+	last   error // nil: the last connection was made
+	dialed bool  // the last connection got past its TLS handshake, or needed none
 }
 
 // OnBrokerConnect is called by franz-go.
-func (d *dialErrors) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+func (d *dialErrors) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !errors.Is(err, context.Canceled) {
 		d.last = err
+		d.dialed = conn != nil
 	}
 }
 

@@ -59,10 +59,14 @@ type outage struct {
 	missing, hungUp time.Time // when each condition began; zero: it does not apply
 }
 
-// errNoHandshake says that a broker has closed the connection in answer to TLS.
-var errNoHandshake = errors.New("the broker closes the connection during the TLS handshake; its listener may have no TLS")
+// errHungUp means that a broker has closed a new connection before its first response.
+var (
+	errHungUp      = errors.New("the broker closes the connection")
+	errNoHandshake = fmt.Errorf("%w during the TLS handshake; its listener may have no TLS", errHungUp)
+	errNoResponse  = fmt.Errorf("%w without a response (is TLS missing?)", errHungUp)
+)
 
-// ask sends a request. Until a broker has answered, it gives up if the TLS handshake is cut off:
+// ask sends a request. Until a broker has answered, it gives up if a new connection is cut off:
 // franz-go would try again for half a minute, and tell nothing.
 func (o *outage) ask(ctx context.Context, dials *dialErrors, request func(context.Context) error) error {
 	if o.answered {
@@ -72,27 +76,33 @@ func (o *outage) ask(ctx context.Context, dials *dialErrors, request func(contex
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for wait.For(ctx, hungUpFor/4) {
-			if dials.cutOff() {
-				cancel(errNoHandshake)
+			if cause := dials.cutOff(); cause != nil {
+				cancel(cause)
 			}
 		}
 	})
 	err := request(ctx)
 	cancel(nil)
 	watching.Wait()
-	if err != nil && errors.Is(context.Cause(ctx), errNoHandshake) {
-		return errNoHandshake
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errHungUp) {
+		return cause
 	}
 	return err
 }
 
-// cutOff reports whether the last connection was closed during its TLS handshake. Nothing else is
-// read while dialing.
-func (d *dialErrors) cutOff() bool {
+// cutOff returns an errHungUp if the last connection was closed while franz-go was setting it up, and otherwise nil.
+func (d *dialErrors) cutOff() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	op, _ := errors.AsType[*net.OpError](d.last)
-	return errors.Is(d.last, io.EOF) || op != nil && op.Op == "read" && !op.Timeout()
+	closed := errors.Is(d.last, io.EOF) || op != nil && op.Op == "read" && !op.Timeout()
+	switch {
+	case !closed:
+		return nil
+	case d.dialed:
+		return errNoResponse
+	}
+	return errNoHandshake
 }
 
 // hopeless records the result of a request such as describeTopic. It returns an error if retrying cannot help.
@@ -114,7 +124,7 @@ func (o *outage) hopeless(err error, now time.Time) error {
 	case o.rotation.awaits(err):
 	case lasts(&o.missing, code == kerr.UnknownTopicOrPartition, goneFor):
 		return noTopic(o.topic)
-	case lasts(&o.hungUp, !o.answered && (errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.Is(err, errNoHandshake)), hungUpFor), wrongTLS(err),
+	case lasts(&o.hungUp, !o.answered && (errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.Is(err, errHungUp)), hungUpFor), wrongTLS(err),
 		code == kerr.SaslAuthenticationFailed, code == kerr.UnsupportedSaslMechanism, code == kerr.IllegalSaslState:
 		return fmt.Errorf("connect to the brokers (check Config.TLS, User and Password): %w", err)
 	case fromBroker && !code.Retriable:

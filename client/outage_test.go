@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,6 +49,15 @@ func TestHandshakeThatIsCutOffEndsTheRequest(t *testing.T) {
 			}
 		}
 	})
+}
+
+// franz-go reports a failure of the first request, ApiVersions, together with the connection that it has dialed.
+func TestHangUpAfterDialingIsNotBlamedOnTheHandshake(t *testing.T) {
+	var dials dialErrors
+	dials.OnBrokerConnect(kgo.BrokerMetadata{}, 0, new(net.TCPConn), io.EOF)
+	if err := dials.cutOff(); !errors.Is(err, errNoResponse) {
+		t.Errorf("the error is %v", err)
+	}
 }
 
 // With no broker answering, a message is lost when its lock has run out, and not before.

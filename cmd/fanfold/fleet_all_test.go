@@ -56,5 +56,5 @@ func TestAllFaultsTogetherLoseNothing(t *testing.T) {
 	t.Logf("figures: %s; replicas moved %d times", c, moved)
 	t.Logf("figures: %s", g)
 	l.check()
-	f.checkComplaints(syscall.ENOSPC.Error(), syscall.EIO.Error()) // what disks do to nodes
+	f.checkComplaints(syscall.ENOSPC.Error(), syscall.EIO.Error(), cutOffNotice) // what disks and partitions do to nodes
 }

@@ -19,6 +19,9 @@ import (
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
+// cutOffNotice is in the error that a node logs when it goes out of service because it is isolated.
+const cutOffNotice = `cause="it cannot reach a majority of the nodes"`
+
 // wirings are the ways to connect a fleet.
 var wirings = []struct {
 	name string
@@ -69,7 +72,7 @@ func TestPartitionedNodesLoseNothing(t *testing.T) {
 		l.readReplicas(f)
 		t.Logf("figures: %s", c)
 		l.check()
-		f.checkComplaints()
+		f.checkComplaints(cutOffNotice)
 	})
 }
 
@@ -231,7 +234,8 @@ func (a *apart) find() {
 	a.topic = topics[pulseTopic].ID
 }
 
-// ask sends a request to the node that is apart, which has to answer in time.
+// ask sends a request to the node that is apart, which has to answer in time. Once the node is out of
+// service, it may close the connection instead, and ask returns nil.
 func (a *apart) ask(what string, req kmsg.Request, given time.Duration) kmsg.Response {
 	t := a.fleet.t
 	t.Helper()
@@ -239,12 +243,28 @@ func (a *apart) ask(what string, req kmsg.Request, given time.Duration) kmsg.Res
 	defer cancel()
 	began := time.Now()
 	resp, err := a.client.Broker(int(a.id)).Request(ctx, req)
+	if err != nil && ctx.Err() == nil && a.reportsOutOfService(ctx) {
+		t.Logf("%s: it is out of service after %d ms: %v", what, time.Since(began).Milliseconds(), err)
+		return nil
+	}
 	if err != nil {
 		t.Errorf("%s: no answer after %s: %v", what, time.Since(began), err)
 		return nil
 	}
 	t.Logf("%s: answered after %d ms", what, time.Since(began).Milliseconds())
 	return resp
+}
+
+// reportsOutOfService waits for the node's log, which is written after the connections are closed.
+func (a *apart) reportsOutOfService(ctx context.Context) bool {
+	isNotice := func(line string) bool { return strings.Contains(line, cutOffNotice) }
+	for ctx.Err() == nil {
+		if slices.ContainsFunc(a.fleet.node(a.id).complaints(), isNotice) {
+			return true
+		}
+		pause(ctx, 10*time.Millisecond)
+	}
+	return false
 }
 
 // refused checks the error of an answer.

@@ -72,6 +72,20 @@ func outboxLockedRow(s *outboxStage) {
 	}
 }
 
+// The relay cannot write its error into a locked row, but still retries the row.
+func outboxLockedRetry(s *outboxStage) {
+	s.sql("INSERT INTO @ (topic, value) VALUES ('@', 'locked')")
+	person := s.pg.Connect(s.T)
+	s.sqlIn(person, "BEGIN; SELECT FROM @ FOR UPDATE")
+	r := s.relay()
+	s.awaitPage(r, "/readyz", "503", "there is no topic")
+	s.fanfold("topic create @ --partitions 1")
+	await(s.T, "the row is published", func() bool { return len(s.records("@")) == 1 })
+	s.sqlIn(person, "ROLLBACK")
+	s.awaitEmpty()
+	s.wantValues("@", "locked")
+}
+
 // The other rows of a locked row's batch are deleted, so the next relay does not publish them again.
 func outboxLockedBatch(s *outboxStage) {
 	s.fanfold("topic create @ --partitions 1")

@@ -187,6 +187,7 @@ func TestOutbox(t *testing.T) {
 		{"topics", outboxTopicsInTrouble},
 		{"partition", outboxFullPartition},
 		{"locks", outboxLockedRow},
+		{"locked_retry", outboxLockedRetry},
 		{"rewrite", outboxRewrittenTable},
 		{"hidden", outboxHiddenRows},
 		{"replaced", outboxReplacedRows},

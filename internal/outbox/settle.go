@@ -171,7 +171,7 @@ func (p *pump) awaitsDelete(topic string, seq int64, created time.Time) bool {
 type script struct {
 	statements []string
 	args       []any
-	// skipLocked makes forStored skip the rows that other transactions have locked.
+	// skipLocked makes withoutLocked skip the rows that other transactions have locked.
 	skipLocked bool
 }
 
@@ -184,11 +184,22 @@ func (s *script) where(f *flight, seqs []int64) string {
 	return fmt.Sprintf(" WHERE %s AND created_at <= $%d AND (SELECT %s) = $%d", rows, len(s.args)-1, storage, len(s.args))
 }
 
+// withoutLocked narrows a clause to the rows that no other transaction has locked, if the script skips locked rows.
+func (s *script) withoutLocked(where string) string {
+	if !s.skipLocked {
+		return where
+	}
+	return where + " AND (seq IN (SELECT seq FROM {outbox}" + where + " FOR UPDATE SKIP LOCKED)) IS TRUE" // IS TRUE forces a hashed filter instead of a join
+}
+
 // mark writes an error into a row.
 func (s *script) mark(f *flight, seq int64, cause error, retrying bool) {
 	s.args = append(s.args, storable(cause.Error()))
 	set := fmt.Sprintf("($%d::text, %t)", len(s.args), retrying)
 	where := s.where(f, []int64{seq})
+	if retrying { // this mark is only informational, so a lock must not stop the retries
+		where = s.withoutLocked(where)
+	}
 	s.statements = append(s.statements, "UPDATE {outbox} SET (error, retrying) = "+set+where+" AND (error, retrying) IS DISTINCT FROM "+set)
 }
 
@@ -196,11 +207,7 @@ func (s *script) mark(f *flight, seq int64, cause error, retrying bool) {
 func (s *script) forStored(flights []*flight, statement string) (rows int64) {
 	for _, f := range flights {
 		if stored := f.seqs(func(r *row) bool { return r.stored }); len(stored) > 0 {
-			where := s.where(f, stored)
-			if s.skipLocked {
-				where += " AND (seq IN (SELECT seq FROM {outbox}" + where + " FOR UPDATE SKIP LOCKED)) IS TRUE" // IS TRUE forces a hashed filter instead of a join
-			}
-			s.statements = append(s.statements, statement+where)
+			s.statements = append(s.statements, statement+s.withoutLocked(s.where(f, stored)))
 			rows += int64(len(stored))
 		}
 	}

@@ -285,6 +285,23 @@ func (c *cluster) offsets(ctx context.Context, b bound, names []string) map[stri
 	return all
 }
 
+// followLeaders calls try again with fresh metadata while it reports that a leader has moved, as leaders do after a
+// restart. It gives up silently after the client's timeout, so the caller must keep try's last result.
+func (c *cluster) followLeaders(ctx context.Context, try func() (moved bool)) error {
+	deadline := time.Now().Add(c.Timeout())
+	for try() && time.Now().Before(deadline) && wait.For(ctx, refreshRetryPause) {
+		if err := c.refresh(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leaderHasMoved reports whether err comes from a former leader, or from one that has only just been elected.
+func leaderHasMoved(err error) bool {
+	return errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.OffsetNotAvailable)
+}
+
 // offsetsOf picks the offsets of one topic, which may be nil.
 func (c *cluster) offsetsOf(t *topicLayout, found map[topicPartition]offset) (offsets topicOffsets) {
 	if t == nil || t.err != nil {

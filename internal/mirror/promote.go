@@ -213,8 +213,15 @@ func (p *promotion) checkRights(ctx context.Context) error {
 
 // readCopies asks where the copies start and end.
 func (p *promotion) readCopies(ctx context.Context) error {
-	p.starts = p.target.offsets(ctx, logStart, p.names)
-	p.ends = p.target.offsets(ctx, highWatermark, p.names)
+	isMoving := func(name string) bool { return leaderHasMoved(p.starts[name].err) || leaderHasMoved(p.ends[name].err) }
+	err := p.target.followLeaders(ctx, func() bool {
+		p.starts = p.target.offsets(ctx, logStart, p.names)
+		p.ends = p.target.offsets(ctx, highWatermark, p.names)
+		return slices.ContainsFunc(p.names, isMoving)
+	})
+	if err != nil {
+		return err
+	}
 	for _, name := range p.names {
 		if err := cmp.Or(p.ends[name].err, p.starts[name].err); err != nil {
 			if !p.Force {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -68,21 +67,15 @@ func (p *promotion) leaveGaps(ctx context.Context) error {
 	return nil
 }
 
-// leaveGap returns the offset at which a partition's gap begins. It follows a leader that moves, as leaders do after
-// a restart. Repeating is safe, because writeGap recognizes a gap that is already written.
-func (p *promotion) leaveGap(ctx context.Context, at topicPartition) (int64, error) {
-	deadline := time.Now().Add(p.target.Timeout())
-	for {
+// leaveGap returns the offset at which a partition's gap begins. Repeating is safe, because writeGap
+// recognizes a gap that is already written.
+func (p *promotion) leaveGap(ctx context.Context, at topicPartition) (begin int64, err error) {
+	refreshErr := p.target.followLeaders(ctx, func() bool {
 		node := p.target.layout.Load().leaderOf(at.topic, p.mirrors[at.topic].ID, at.partition).node
-		begin, err := p.writeGap(ctx, at, node)
-		moved := err != nil && (node < 0 || errors.Is(err, kerr.NotLeaderForPartition))
-		if !moved || time.Now().After(deadline) || !wait.For(ctx, refreshRetryPause) {
-			return begin, err
-		}
-		if err := p.target.refresh(ctx); err != nil {
-			return 0, err
-		}
-	}
+		begin, err = p.writeGap(ctx, at, node)
+		return err != nil && (node < 0 || leaderHasMoved(err))
+	})
+	return begin, cmp.Or(refreshErr, err)
 }
 
 // writeGap is one attempt of leaveGap, at the node that is believed to lead the partition.

@@ -107,6 +107,9 @@ var httpRows = []row{
 		publish, api("POST /v1/topics/@/batch", `{"messages":[{"value":"a","id":"one"},{"value":"b","priority":1}]}`), ready("@", 3),
 	}},
 	{"POST /v1/queues/{name}/take, POST /v1/queues/{name}/ack", toWork, queueWithJob, steps{take, ack, ready("@", 0)}},
+	{"POST /v1/queues/{name}/ended", toLookUp, all(succeededJob, publish), steps{
+		api("POST /v1/queues/@/ended", `{"jobs":["@:0:0","@:0:1"]}`, "@:0:0", "!@:0:1"),
+	}},
 	{"POST /v1/queues/{name}/take (ack)", toWork, all(queueWithJob, api("POST /v1/topics/@/messages", job)), steps{
 		take, api("POST /v1/queues/@/take?wait=30s", `{"ack":["{receipt}"]}`, job, `"ok":true`), queueHas(`"ready":0,"locked":1`),
 	}},

@@ -24,6 +24,7 @@ var libraryRows = []row{
 	{"SubscribeBatchInOrder, Lag (unreleased)", toWork, topicWithJob, steps{
 		library("Lag", "Messages:1 "), library("SubscribeBatchInOrder", job), committed(1), library("Lag", "Messages:0 "),
 	}},
+	{"CreateTopic (unreleased)", "create,describe topic @", nil, steps{library("CreateTopic"), partitions("@", 2, 3)}},
 	{"Read (unreleased)", "read topic @", topicWithJob, steps{library("Read", job)}},
 	{"Receive, Next, Extend, Ack, Wait, Close", toWork, queueWithJob, steps{library("Ack", job), ready("@", 0)}},
 	{"GiveBack, Reject", toWork, queueWithJob, steps{library("GiveBack", job), ready("@", 1), library("Reject", job), dead(1)}},

@@ -13,6 +13,8 @@ func init() {
 	others := newer
 	newer = func(ctx context.Context, c *client.Client, name, topic string) (bool, error) {
 		switch name {
+		case "CreateTopic":
+			return true, c.CreateTopic(ctx, topic, client.TopicOptions{Partitions: 2})
 		case "Read":
 			for m, err := range c.Read(ctx, topic, time.Time{}, time.Time{}) {
 				if err != nil {

@@ -177,6 +177,9 @@ lint_new_go() {
     return
   fi
   go_program "github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$golangci_version" "$tmp/bin"
+  # golangci-lint asks `git diff` which lines are new. Beyond its limit on the number of files, git stops looking
+  # for renames, and all lines of a moved file would count as new.
+  local -x GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=diff.renameLimit GIT_CONFIG_VALUE_0=0
   analyze --build-tags golangci-lint run --config "$PWD/.golangci.yml" --new-from-rev "$lint_since"
 }
 

@@ -257,9 +257,8 @@ func (a *apart) ask(what string, req kmsg.Request, given time.Duration) kmsg.Res
 
 // reportsOutOfService waits for the node's log, which is written after the connections are closed.
 func (a *apart) reportsOutOfService(ctx context.Context) bool {
-	isNotice := func(line string) bool { return strings.Contains(line, cutOffNotice) }
 	for ctx.Err() == nil {
-		if slices.ContainsFunc(a.fleet.node(a.id).complaints(), isNotice) {
+		if len(a.fleet.node(a.id).logged(cutOffNotice)) > 0 {
 			return true
 		}
 		pause(ctx, 10*time.Millisecond)

@@ -314,7 +314,7 @@ var clusterRows = []row{
 		command("cluster reassign @ --to 1,2 --execute --wait"), partitions("@", 1, 2), stored("@", job),
 	}},
 	{"cluster rebalance", toChangeCluster, lopsided, steps{
-		command("cluster rebalance --execute --wait -o json", `"topic": "@"`), soon(command("cluster rebalance", "No replica has to move")),
+		command("cluster rebalance --execute --wait -o json", `"topic": "@"`), rebalanced,
 	}},
 	{"cluster protect (newer)", toChangeCluster, lopsided, steps{
 		command("cluster protect @ --execute --wait -o json", `"topic": "@"`), soon(command("cluster protect @", "No replica has to move")),
@@ -328,6 +328,14 @@ var clusterRows = []row{
 		command("cluster add {spare} --execute --wait -o json", `"topic": `, `"done": true`), spread, well,
 		command("cluster decommission {spare} --execute --wait"), soon(command("cluster status", `nodes +3 up`)),
 	}},
+}
+
+// rebalanced waits until the caller's program finds no replica to move. Today's program may find more than a released
+// one, because it also spreads each topic's leaders.
+func rebalanced(c *caller) error {
+	checker := c.administrator()
+	checker.client = c.client
+	return poll(func() error { return command("cluster rebalance", "No replica has to move")(checker) })
 }
 
 // backupFolder makes the empty folder {folder}.

@@ -119,6 +119,7 @@ func TestStoreRefuses(t *testing.T) {
 			rep := openReplica(t, newMem(t))
 			defer rep.close()
 			rep.mustPut(10)
+			synctest.Wait() // StoreLogs has one caller at a time, and raft's call answers the proposal before it returns
 			_, s := rep.instance()
 			g := rep.group
 			a := &ask{id: 50, done: make(chan struct{})}

@@ -133,7 +133,7 @@ spec:
             - --log-format=json
             - "--set=default.replication.factor=3"
             - "--set=min.insync.replicas=2"
-          image: fanfold:0.8.0
+          image: fanfold:0.9.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -18,7 +18,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: recover
-      image: fanfold:0.8.0
+      image: fanfold:0.9.0
       imagePullPolicy: IfNotPresent
       args: [cluster, recover, --metadata, --data-dir=/data]
       securityContext:

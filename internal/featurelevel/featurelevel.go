@@ -29,6 +29,8 @@ func ReleaseOf(level uint16) string {
 		return "Fanfold 0.6"
 	case 14:
 		return "Fanfold 0.7"
+	case 15:
+		return "Fanfold 0.8"
 	}
 	return "the release with that level" // the cluster is newer than this program
 }

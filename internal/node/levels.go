@@ -20,11 +20,11 @@ const (
 	// LowestFeatureLevel is the level of the oldest data that a node can open and migrate.
 	LowestFeatureLevel = 1
 	// ServingFeatureLevel is the lowest level at which a cluster of the previous release can run. That is the level
-	// of 0.5, because a 0.7 cluster may still be held there, and an upgrade must not end its hold. Open does not
+	// of 0.5, because a 0.8 cluster may still be held there, and an upgrade must not end its hold. Open does not
 	// return below this level, so the code above this package never has to check for a lower one.
 	ServingFeatureLevel = 12
 	// FeatureLevel is the highest level, at which a new cluster starts.
-	FeatureLevel = 15
+	FeatureLevel = 16
 )
 
 // holdSetting makes a node hold the feature level when it starts with a newer release.

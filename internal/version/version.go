@@ -6,4 +6,4 @@ package version
 // Package manifests and some documents have to repeat the number. After changing it, update them with:
 //
 //	FANFOLD_REWRITE=1 go test ./internal/version
-const Number = "0.8.0"
+const Number = "0.9.0"

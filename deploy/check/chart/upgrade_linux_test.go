@@ -13,15 +13,15 @@ type earlierRelease struct{ version, commit string }
 
 var (
 	// lastRelease can be upgraded one node at a time.
-	lastRelease = earlierRelease{"0.7", "5d26893da209"}
+	lastRelease = earlierRelease{"0.8", "f0ee81b72dcf"}
 	// firstChartRelease is too old for a rolling upgrade.
 	firstChartRelease = earlierRelease{"0.4", "3d7ba9822492"}
 )
 
 // The feature levels of lastRelease and of the program under test, as the status prints them.
 const (
-	heldLevel  = "feature level 14 (finalization pending)"
-	finalLevel = "feature level 15\n"
+	heldLevel  = "feature level 15 (finalization pending)"
+	finalLevel = "feature level 16\n"
 )
 
 // A cluster that is too old for a rolling upgrade is upgraded with the commands in the manual.

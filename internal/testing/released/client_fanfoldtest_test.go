@@ -18,6 +18,7 @@ var (
 	_ map[fanfoldtest.Broker]bool
 	_ func(*fanfoldtest.Broker) string                                        = (*fanfoldtest.Broker).Addr
 	_ func(*fanfoldtest.Broker, time.Duration)                                = (*fanfoldtest.Broker).Advance
+	_ func(*fanfoldtest.Broker, string, string)                               = (*fanfoldtest.Broker).AwaitCaughtUp
 	_ func(*fanfoldtest.Broker, string, string)                               = (*fanfoldtest.Broker).AwaitDone
 	_ func(*fanfoldtest.Broker, string, string)                               = (*fanfoldtest.Broker).AwaitIdle
 	_ func(*fanfoldtest.Broker, string, string)                               = (*fanfoldtest.Broker).AwaitSuccess

@@ -196,6 +196,7 @@ var (
 	_ *group.GroupInfo               = &new(group.Usage).GroupInfo
 	_ *[]group.OffsetInfo            = &new(group.Usage).Offsets
 	_ *[]stored.ShareTopicPartitions = &new(group.Usage).Begun
+	_ *[]string                      = &new(group.Usage).Subscribed
 	_ *[]stored.ShareTopicPartitions = &new(group.Usage).Others
 	_                                = (*group.Verification)(nil)
 	_ map[group.Verification]bool

@@ -104,6 +104,7 @@ var (
 	_ func(*log.DiskReserve, string) (*log.DiskReserve, error)    = (*log.DiskReserve).On
 	_ func(*log.DiskReserve)                                      = (*log.DiskReserve).Renew
 	_ func(*log.DiskReserve) error                                = (*log.DiskReserve).Short
+	_ func(*log.DiskReserve) error                                = (*log.DiskReserve).ShortForResults
 	_ func(*log.DiskReserve) error                                = (*log.DiskReserve).ShortUrgent
 	_ func(*log.DiskReserve) (total int64, free int64, err error) = (*log.DiskReserve).Space
 	_ func(*log.DiskReserve) int64                                = (*log.DiskReserve).Spare
@@ -344,6 +345,7 @@ var (
 	_ func(*log.Room, string) (*log.DiskReserve, error)    = (*log.Room).On
 	_ func(*log.Room)                                      = (*log.Room).Renew
 	_ func(*log.Room) error                                = (*log.Room).Short
+	_ func(*log.Room) error                                = (*log.Room).ShortForResults
 	_ func(*log.Room) error                                = (*log.Room).ShortUrgent
 	_ func(*log.Room) (total int64, free int64, err error) = (*log.Room).Space
 	_ func(*log.Room) int64                                = (*log.Room).Spare

@@ -17,6 +17,7 @@ import (
 )
 
 const (
+	_ peer.Kind = peer.Allowance
 	_ peer.Kind = peer.Append
 	_ peer.Kind = peer.Ask
 	_ peer.Kind = peer.Backlog

@@ -100,6 +100,7 @@ var (
 	_ *replication.Machine                                              = &new(replication.GroupConfig).Machine
 	_ *log.Limits                                                       = &new(replication.GroupConfig).Limits
 	_ *bool                                                             = &new(replication.GroupConfig).Urgent
+	_ *bool                                                             = &new(replication.GroupConfig).Results
 	_ *replication.FlushPolicy                                          = &new(replication.GroupConfig).Flush
 	_ **slog.Logger                                                     = &new(replication.GroupConfig).Logger
 	_ *bool                                                             = &new(replication.GroupConfig).SyncAlone

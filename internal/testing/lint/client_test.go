@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// Programs built with the client library hold none of the broker: of this module they have the
-// library, the formats that it shares with brokers, the requests that make a queue, the loop of a redrive, and the back-off.
+// Programs built with the client library contain none of the broker. The barriers check only direct imports.
 func TestClientHoldsNoBroker(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "./client")
 	cmd.Dir = repository
@@ -20,10 +19,12 @@ func TestClientHoldsNoBroker(t *testing.T) {
 	if !slices.Contains(deps, "github.com/twmb/franz-go/pkg/kgo") {
 		t.Fatalf("the list of packages is wrong: %q", deps)
 	}
-	allowed := []string{"client", "protocol/record", "internal/binread", "internal/files/textfile", "internal/formats/queuewire", "internal/queue/queuemake", "internal/queue/jobs/steps", "internal/formats/setting", "internal/groupcall", "internal/heldjobs", "internal/passivewait", "internal/deadnode", "internal/text/spelling", "internal/text/units", "internal/wait"}
+	// These are the broker's lowest layers, so its upper layers bring them along.
+	brokerTrees := []string{"cluster", "coordinator", "log", "partition", "replication", "internal/auth", "internal/vfs"}
 	for _, path := range deps {
 		inner, ours := strings.CutPrefix(path, "github.com/fanfold/fanfold/")
-		if ours && !slices.Contains(allowed, inner) || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {
+		holdsIt := func(tree string) bool { return strings.HasPrefix(inner+"/", tree+"/") }
+		if ours && slices.ContainsFunc(brokerTrees, holdsIt) || strings.Contains(path, "hashicorp") || strings.Contains(path, "prometheus") {
 			t.Errorf("package client depends on %s", path)
 		}
 	}

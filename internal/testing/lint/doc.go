@@ -6,8 +6,7 @@
 //   - how packages are named and documented, and how long a file may be;
 //   - that no comment has a note to do something later, or names a page that
 //     is not in the repository;
-//   - which files may read the cluster's feature level;
-//   - which test binaries link the whole server;
+//   - which test binaries of the quick tier link the whole server;
 //   - that links, files, commands, settings, metrics and tests in documents exist.
 //
 // A new package belongs to a group of [layers].

@@ -25,7 +25,13 @@ func AllFailed(batch []*Message, err error) Failed {
 // they come again. Nil means that all are done.
 type BatchHandler func(ctx context.Context, batch []*Message) Failed
 
-var errBatchMiddleware = errors.New("subscribe: Options.Middleware wraps handlers of single messages; wrap the BatchHandler yourself")
+// forBatches is withDefaults for a subscription with a [BatchHandler].
+func (o Options) forBatches(topic string) (Options, error) {
+	if len(o.Middleware) > 0 {
+		return o, errors.New("Options.Middleware wraps handlers of single messages; wrap the BatchHandler yourself")
+	}
+	return o.withDefaults(topic)
+}
 
 // SubscribeBatch is like [Client.Subscribe] for a handler that works on several messages together.
 //
@@ -35,12 +41,9 @@ var errBatchMiddleware = errors.New("subscribe: Options.Middleware wraps handler
 // nothing: messages that the handler does not report are redelivered without using an attempt. If
 // a message was cancelled, so are those that it reports as failed.
 func (c *Client) SubscribeBatch(ctx context.Context, queue string, handler BatchHandler, options Options) error {
-	o, err := options.withDefaults(queue)
+	o, err := options.forBatches(queue)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
-	}
-	if len(o.Middleware) > 0 {
-		return errBatchMiddleware
 	}
 	m, err := c.newMember(queue, &o, o.Concurrency*o.BatchSize)
 	if err != nil {

@@ -145,13 +145,13 @@ func (m *Message) decodePlain(target any) {
 	}
 }
 
-// isOfStream reports whether [Client.SubscribeInOrder] has delivered the message.
+// isOfStream reports whether the message was read from a stream, and not delivered by a queue.
 func (m *Message) isOfStream() bool {
 	if m.in == nil {
 		return false
 	}
-	_, ofLane := m.in.source.(*lane)
-	return ofLane
+	_, ofLog := m.in.source.(*logSource)
+	return ofLog
 }
 
 // handledKey is the key of the message in the context of its handler.

@@ -24,7 +24,7 @@ import (
 // [Options.DeadLetterTopic], or logged and skipped if there is none. In other respects it is like [Client.Subscribe].
 // A topic that is missing is an error after ten seconds.
 func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Handler, options Options) error {
-	o, err := options.forStream(topic)
+	o, err := options.withDefaults(topic)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
 	}
@@ -37,39 +37,39 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 // one partition to the handler. The messages that it reports as failed are retried one at a time, in order, before the
 // partition's next batch.
 func (c *Client) SubscribeBatchInOrder(ctx context.Context, topic string, handler BatchHandler, options Options) error {
-	o, err := options.forStream(topic)
+	o, err := options.forBatches(topic)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
-	}
-	if len(o.Middleware) > 0 {
-		return errBatchMiddleware
 	}
 	// The handler gets its own slice, because it may sort the batch.
 	return c.subscribeInOrder(ctx, topic, &o, func(ctx context.Context, batch []*Message) { c.handleBatch(ctx, slices.Clone(batch), handler, &o) })
 }
 
-// forStream validates the options of a consumer group, and fills in the defaults.
-func (o Options) forStream(topic string) (Options, error) {
+// checkForStream validates the options of a consumer group.
+func (o *Options) checkForStream(topic string) error {
 	switch {
 	case o.RequireQueue:
-		return o, errors.New("Options.RequireQueue is for queues, and SubscribeInOrder joins a consumer group")
+		return errors.New("Options.RequireQueue is for queues, and SubscribeInOrder joins a consumer group")
 	case o.Start < 0 || o.Start > StartNow:
-		return o, errors.New("Options.Start must be StartOldest or StartNow")
+		return errors.New("Options.Start must be StartOldest or StartNow")
 	case o.Start != 0 && !o.StartAt.IsZero():
-		return o, errors.New("set only one of Options.Start and Options.StartAt")
+		return errors.New("set only one of Options.Start and Options.StartAt")
 	case o.DeadLetterTopic != "" && o.DeadLetterTopic == topic:
-		return o, errors.New("Options.DeadLetterTopic must differ from the topic that is read")
+		return errors.New("Options.DeadLetterTopic must differ from the topic that is read")
 	}
-	if o.Backoff == nil {
-		o.Backoff = growing
-	}
-	return o.withDefaults(topic)
+	return nil
 }
 
 // laneHandler runs the program's handler for some messages of a partition, and gives each of them a verdict.
 type laneHandler func(ctx context.Context, batch []*Message)
 
 func (c *Client) subscribeInOrder(ctx context.Context, topic string, o *Options, handler laneHandler) error {
+	if err := o.checkForStream(topic); err != nil {
+		return fmt.Errorf("subscribe: %w", err)
+	}
+	if o.Backoff == nil {
+		o.Backoff = growing
+	}
 	start, err := c.prepareGroup(ctx, topic, o)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -290,7 +290,8 @@ func droppedFromGroup(err error) bool {
 func (r *reader) lane(topic string, id [16]byte, number int32) *lane {
 	l := r.mu.lanes[number]
 	if l == nil {
-		l = &lane{reader: r, topic: topic, idOfTopic: id, number: number, over: make(chan struct{}), more: make(chan struct{}, 1)}
+		l = &lane{reader: r, topic: topic, number: number, over: make(chan struct{}), more: make(chan struct{}, 1)}
+		l.logSource = logSource{client: r.client, groupName: r.o.Group, idOfTopic: id}
 		l.ctx, l.cancel = context.WithCancel(context.Background())
 		l.handling, l.lose = context.WithCancelCause(r.running)
 		r.mu.lanes[number] = l

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -13,16 +12,16 @@ import (
 
 // lane works on the messages of a partition, in their order.
 type lane struct {
-	reader    *reader
-	topic     string
-	idOfTopic [16]byte
-	number    int32
-	handling  context.Context // of its handlers
-	lose      context.CancelCauseFunc
-	ctx       context.Context // its end ends the lane after the message that it works on
-	cancel    context.CancelFunc
-	over      chan struct{}
-	more      chan struct{}
+	logSource
+	reader   *reader
+	topic    string
+	number   int32
+	handling context.Context // of its handlers
+	lose     context.CancelCauseFunc
+	ctx      context.Context // its end ends the lane after the message that it works on
+	cancel   context.CancelFunc
+	over     chan struct{}
+	more     chan struct{}
 
 	// calling is handling, but also ends while the member may have been removed. Only run uses these.
 	calling   context.Context
@@ -148,7 +147,7 @@ func (l *lane) handle(records []*kgo.Record) bool {
 	batch := make([]*Message, 0, len(records))
 	for _, r := range records {
 		if !r.Attrs.IsControl() {
-			batch = append(batch, new(delivered(r, &incoming{source: l, at: r.Offset})))
+			batch = append(batch, new(delivered(r, &incoming{source: &l.logSource, at: r.Offset})))
 		}
 	}
 	if len(batch) > 0 && !l.attempt(batch) {
@@ -230,21 +229,4 @@ func (l *lane) attempt(batch []*Message) bool {
 			}
 		}
 	}
-}
-
-func (l *lane) owner() *Client { return l.reader.client }
-
-func (l *lane) group() string { return l.reader.o.Group }
-
-func (l *lane) topicID() [16]byte { return l.idOfTopic }
-
-// deadline is zero: a message is this member's as long as its partition is.
-func (l *lane) deadline(*incoming) time.Time { return time.Time{} }
-
-func (l *lane) report(*incoming) {}
-
-func (l *lane) extend(context.Context, *incoming, time.Duration) error { return nil }
-
-func (l *lane) wait(context.Context, *incoming) error {
-	return errors.New("the offsets of a consumer group will be committed later")
 }

@@ -81,10 +81,11 @@ type answer struct {
 
 // extension is a call of Message.Extend.
 type extension struct {
-	company company
-	message *incoming
-	lock    time.Duration
-	done    chan error // has room for the result
+	company  company
+	message  *incoming
+	lock     time.Duration
+	keepsEnd bool       // lock is set to the time that is left when the extension is sent
+	done     chan error // has room for the result
 }
 
 func (d *delivery) owner() *Client { return d.part.member.client }
@@ -437,8 +438,9 @@ func (e *extension) answer(out []answer, lock time.Duration) []answer {
 		e.done <- m.lostError()
 		return out
 	}
-	if left := time.Until(d.lockEnd(m)); e.company == notAlone && left > lock {
-		e.lock = left // the handler has extended the lock, and relies on that
+	// A handler that has extended its lock relies on that, so notAlone does not shorten the lock either.
+	if left := time.Until(d.lockEnd(m)); e.keepsEnd || e.company == notAlone && left > lock {
+		e.lock = max(left, time.Millisecond)
 	}
 	// slices.BinarySearchFunc would copy the states of other messages while their workers change them.
 	i := sort.Search(len(d.states), func(i int) bool { return d.offset(i) >= m.at })

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,8 +44,7 @@ func (c *Client) read(ctx context.Context, topic string, from, until time.Time, 
 		if r.end < r.highWatermark {
 			c.log.Warn("the last messages of a partition are left out, because a transaction is open", "topic", topic, "partition", r.partition, "offset", r.end)
 		}
-		// This lane never runs. It gives the messages a source that ignores acknowledgements.
-		source := &lane{reader: &reader{client: c, o: &Options{}}, idOfTopic: r.topicID}
+		source := &logSource{client: c, idOfTopic: r.topicID}
 		for record, err := range r.records(ctx, readFetchBytes) {
 			if err != nil {
 				return err
@@ -197,6 +197,9 @@ func (r *logRange) records(ctx context.Context, fetchBytes int32) iter.Seq2[*kgo
 	}
 }
 
+// errEmptyFetch is retried after a pause. A new leader returns no records until it knows its high watermark.
+var errEmptyFetch = fmt.Errorf("the broker has returned no records: %w", kerr.OffsetNotAvailable)
+
 // fetch reads from the partition's current leader, and advances the range.
 func (r *logRange) fetch(ctx context.Context, maxBytes int32) ([]*kgo.Record, error) {
 	t, err := describeTopic(ctx, r.client.producer, r.topic)
@@ -215,7 +218,7 @@ func (r *logRange) fetch(ctx context.Context, maxBytes int32) ([]*kgo.Record, er
 		return nil, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, kerr.ErrorForCode(resp.ErrorCode)
+		return nil, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errEmptyFetch)
 	}
 	options := kgo.ProcessFetchPartitionOpts{Offset: r.next, IsolationLevel: kgo.ReadCommitted(), Topic: r.topic, Partition: r.partition}
 	fetched, next := kgo.ProcessFetchPartition(options, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
@@ -224,6 +227,9 @@ func (r *logRange) fetch(ctx context.Context, maxBytes int32) ([]*kgo.Record, er
 	}
 	if len(fetched.Records) == 0 && fetched.Err != nil {
 		return nil, fetched.Err
+	}
+	if next == r.next {
+		return nil, errEmptyFetch
 	}
 	r.next = next
 	return fetched.Records, nil

@@ -113,13 +113,13 @@ func (m *member) shutsDown() bool { return m.active != nil && m.active.Err() != 
 
 // announceShutdown renews the messages that are in a handler. From now on each renewal says that the worker shuts down,
 // so the attempts do not count if a supervisor kills the process before the handlers return.
-func (p *partition) announceShutdown(now time.Time) {
+func (p *partition) announceShutdown() {
 	p.mu.Lock()
 	s := p.mu.session
 	for _, d := range p.mu.open {
 		for i := d.next; i < len(d.states); i++ {
 			if m := &d.states[i]; m.state.Load() == working && m.stopped() == nil && m.inHandler() {
-				p.renewUnchanged(m, now)
+				p.renewUnchanged(m)
 			}
 		}
 	}
@@ -146,9 +146,9 @@ func (m *member) awaitHandlers(running context.Context) {
 		select {
 		case <-returned:
 			return
-		case now := <-announce:
+		case <-announce:
 			for _, p := range m.partitions() {
-				p.announceShutdown(now)
+				p.announceShutdown()
 			}
 		case <-graceOver:
 			graceOver = nil

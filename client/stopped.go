@@ -95,11 +95,11 @@ func (p *partition) watchRunning(now time.Time) (unstarted []*incoming) {
 				if state == given || m.inHandler() {
 					m.began = max(now.Sub(d.came), 1)
 					if d.isolationWait > 0 { // until it hears of the start, the broker reports that the suspect waits
-						p.renewUnchanged(m, now)
+						p.renewUnchanged(m)
 					}
 				}
 			case limit > 0 && d.ran(m, now) >= limit, asksExtended && state == working && d.kept(m).After(now.Add(2*askCancelledEvery)):
-				p.renewUnchanged(m, now) // the limit may have been raised
+				p.renewUnchanged(m) // the limit may have been raised
 				p.mu.reported = now
 			}
 		}
@@ -113,22 +113,13 @@ func (p *partition) watchRunning(now time.Time) (unstarted []*incoming) {
 }
 
 // renewUnchanged queues a renewal after which the lock of a message has the same end. The caller holds mu.
-func (p *partition) renewUnchanged(m *incoming, now time.Time) *extension {
-	lock := max(m.source.(*delivery).lockEnd(m).Sub(now), time.Millisecond)
-	e := &extension{message: m, lock: lock, done: make(chan error, 1)}
-	p.mu.extends = append(p.mu.extends, e)
-	return e
+func (p *partition) renewUnchanged(m *incoming) {
+	p.mu.extends = append(p.mu.extends, unchangedRenewal(m))
 }
 
-// renewSoon is renewUnchanged for a caller that waits for the result.
-func (d *delivery) renewSoon(m *incoming) *extension {
-	p := d.part
-	p.mu.Lock()
-	e := p.renewUnchanged(m, time.Now())
-	s := p.mu.session
-	p.mu.Unlock()
-	s.hurry()
-	return e
+// unchangedRenewal returns a renewal after which the lock of a message has the same end.
+func unchangedRenewal(m *incoming) *extension {
+	return &extension{message: m, keepsEnd: true, done: make(chan error, 1)}
 }
 
 // ran returns for how long a message has been worked on, or 0. The caller holds the partition's mutex.

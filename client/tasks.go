@@ -326,7 +326,6 @@ func (ts *Tasks) nextRecorded() *Message {
 	sent := &ts.mu.recorded[ts.mu.ran]
 	record := kgo.Record{Topic: sent.Topic, Key: sent.Key, Value: sent.Value, Headers: slices.Clone(sent.outgoingHeaders()), Offset: int64(ts.mu.ran)}
 	ts.mu.ran++
-	// This lane never runs. It gives the message a source that ignores acknowledgements.
-	source := &lane{reader: &reader{client: &Client{log: slog.Default()}, o: &Options{}}}
+	source := &logSource{client: &Client{log: slog.Default()}}
 	return new(delivered(&record, &incoming{source: source, tries: 1, result: &pendingResult{}}))
 }

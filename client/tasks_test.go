@@ -260,6 +260,35 @@ func TestOnlyAttemptSurvivesAnOlderWorker(t *testing.T) {
 	}
 }
 
+// Only an outage postpones a job whose history is needed. Any other error would postpone it for ever.
+func TestJobFailsIfItsHistoryIsRefused(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	must(t, c.CreateQueue(t.Context(), "q", client.QueueOptions{MaxDeliveries: 3, Backoff: time.Millisecond}))
+	tasks := client.NewTasks(c, client.TasksConfig{})
+	once := client.Task[Email]{Name: "once", Queue: "q", MaxAttempts: 1}
+	once.Handle(tasks, deliver)
+	misname := func(next client.Handler) client.Handler {
+		return func(ctx context.Context, m *client.Message) error {
+			if m.Attempt() == 1 {
+				return client.ErrUnknownTask
+			}
+			missing := *m
+			missing.Offset += 100
+			return next(ctx, &missing)
+		}
+	}
+	_, err := once.Enqueue(t.Context(), tasks, Email{})
+	must(t, err)
+	work(t, func(ctx context.Context) error {
+		return tasks.Work(ctx, client.Options{Middleware: []client.Middleware{misname}})
+	})
+	if reason := b.DeadLetters("q", 1)[0].Reason; !strings.Contains(reason, "read the job's history") {
+		t.Errorf("the dead letter has the reason %q", reason)
+	}
+}
+
 func TestRecordedTasksRunThroughTheMiddleware(t *testing.T) {
 	t.Parallel()
 	tasks := client.NewTaskRecorder()

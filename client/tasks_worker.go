@@ -72,9 +72,11 @@ func (r *ownRetries) begin(ctx context.Context, c *Client, m *Message) error {
 		job, err := c.Jobs("").Get(ctx, name.String())
 		switch {
 		case errors.Is(err, errors.ErrUnsupported): // Apache Kafka keeps no history
-		case err != nil:
+		case queuewire.IsOutage(err), c.rotation.awaits(err):
 			c.log.Warn("a job is postponed, because its history cannot be read", "cause", err, "message", m)
 			return Snooze(historyRetryDelay) // an outage is no attempt of the job
+		case err != nil:
+			return fmt.Errorf("read the job's history: %w", err)
 		case job.History.hasUnreportedAttempt():
 			return Reject(fmt.Errorf("the task's MaxAttempts is %d, and an attempt has crashed or timed out", r.maxAttempts))
 		}

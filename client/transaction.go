@@ -100,7 +100,9 @@ func askIfHeld(ctx context.Context, all []*Message) (wait func() error) {
 	var asked []*extension
 	if len(all) > 1 {
 		for _, m := range all {
-			asked = append(asked, m.in.source.(*delivery).renewSoon(m.in))
+			e := unchangedRenewal(m.in)
+			m.in.source.(*delivery).request(e)
+			asked = append(asked, e)
 		}
 	}
 	return func() error {

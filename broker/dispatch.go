@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"net"
 	"reflect"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -44,7 +45,7 @@ func (c *conn) dispatch(f *wire.Buffer, granted grant) error {
 	if h.Key != apiVersionsKey && c.srv.health.Withdrawn() && c.dismiss() { // ApiVersions identifies the command line
 		f.Free()
 		c.srv.release(&granted)
-		return errDismissed
+		return net.ErrClosed
 	}
 	a := findAPI(h.Key)
 	if err != nil || a == nil || !a.serves(h.Version) {

@@ -4,12 +4,6 @@ import (
 	"github.com/fanfold/fanfold/internal/node"
 )
 
-// Node is the node for which a Server answers. [LocalNode] is one, and documents the methods.
-//
-// Deprecated: run the program fanfold instead. A Node of another program keeps working, but this
-// interface gets no new methods, so such a Node does without what has been added since.
-type Node interface{ node.Core }
-
 // What a node tells about itself and its partitions.
 type (
 	// Leadership says who leads a partition.

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"maps"
-	"net"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,9 +16,6 @@ import (
 // service closes the connection where it would otherwise respond that it knows no leader or coordinator. It still
 // serves the partitions that it can lead without the others, because it may be the last node. A node that has withdrawn
 // knows that the others are working, and serves only the command line: its topics may have been deleted meanwhile.
-
-// errDismissed ends a connection that dismiss has closed.
-var errDismissed = net.ErrClosed
 
 // commandLineSoftware is the name that Fanfold's command line gives in ApiVersions.
 const commandLineSoftware = "fanfold"

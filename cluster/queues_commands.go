@@ -189,11 +189,6 @@ func (c *AlterGroupConfigs) resultsTopicError(i *Image) error {
 	return nil
 }
 
-// RunningJobsLevel is the feature level that introduced the maximum running time of jobs.
-//
-// Deprecated: Nodes do not serve below feature level 12, so there is no need to check for this level.
-const RunningJobsLevel = 11
-
 func (c *CreateQueue) apply(i *Image) Result {
 	q := c.Queue
 	q.Version = 1

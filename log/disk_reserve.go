@@ -179,13 +179,3 @@ func (r *DiskReserve) look(bytes, times int64) error {
 	}
 	return nil
 }
-
-// Room is the former name of a DiskReserve.
-//
-// Deprecated: use [DiskReserve].
-type Room = DiskReserve
-
-// NewRoom makes a DiskReserve.
-//
-// Deprecated: use [NewDiskReserve].
-func NewRoom(space func() (total, free int64, err error)) *DiskReserve { return NewDiskReserve(space) }

@@ -127,11 +127,6 @@ func (s *SyncScheduler) observed(f vfs.File, files int) error {
 	return err
 }
 
-// SyncWhole returns errors.ErrUnsupported, which tells the caller to sync its files one by one.
-//
-// Deprecated: sync the files.
-func (s *SyncScheduler) SyncWhole(int) error { return errors.ErrUnsupported }
-
 // Close refuses new calls and returns once those under way are done. It removes the write-ahead
 // logs. If a log that was not closed cleanly still needs records of one, these stay, and Close
 // returns an error.

@@ -127,23 +127,3 @@ func (l *Log) syncFileLocked(f vfs.File, bytes int64) error {
 	}
 	return l.syncFailure
 }
-
-// AnnounceSync does nothing.
-//
-// Deprecated: syncs are shared without it.
-func (l *Log) AnnounceSync() {}
-
-// AnnounceMore does nothing.
-//
-// Deprecated: syncs are shared without it.
-func (l *Log) AnnounceMore() {}
-
-// MoreAnnounced returns false.
-//
-// Deprecated: syncs are shared without it.
-func (l *Log) MoreAnnounced() bool { return false }
-
-// RetractSync does nothing.
-//
-// Deprecated: syncs are shared without it.
-func (l *Log) RetractSync() {}

@@ -34,9 +34,9 @@ type announcement struct {
 // announcer implements logextra.Announcer.
 type announcer struct{ log *Log }
 
-func init() {
-	logextra.Of = func(log any) logextra.Announcer { return announcer{log.(*Log)} }
-}
+// Internal returns the calls that package replication needs.
+// It is not for use outside this module, and may change in any release.
+func (l *Log) Internal() logextra.Announcer { return announcer{l} }
 
 func (a announcer) Announce(bytes int) {
 	m := a.log.member.Load()

@@ -41,7 +41,7 @@ func (r *walRig) delayOfWrite(l *Log, syncTakes time.Duration) time.Duration {
 
 func announce(logs ...*Log) {
 	for _, l := range logs {
-		logextra.Of(l).Announce(100)
+		l.Internal().Announce(100)
 	}
 }
 
@@ -84,13 +84,13 @@ func TestRoundDoesNotWaitInVain(t *testing.T) {
 		"a log that is no member": func(r *walRig, _ logextra.Announcer) {
 			r.logs = append(r.logs, r.open(2))
 			announce(r.logs[2])
-			logextra.Of(r.logs[2]).AnnounceBacklog()
+			r.logs[2].Internal().AnnounceBacklog()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWAL(t, 2, 1<<20, func(t *testing.T, r *walRig) {
 				r.slowDown(slowSync, nil)
-				prepare(r, logextra.Of(r.logs[1]))
+				prepare(r, r.logs[1].Internal())
 				if delay := r.delayOfWrite(r.logs[0], slowSync); delay != 0 {
 					t.Errorf("the round waited for %v", delay)
 				}
@@ -126,7 +126,7 @@ func TestLogsWithBacklogsShareRounds(t *testing.T) {
 				for i := range writes {
 					announce(l)
 					if i < writes-1 {
-						logextra.Of(l).AnnounceBacklog()
+						l.Internal().AnnounceBacklog()
 					}
 					appendEach(t, l, 1, 100)
 					wait.For(t.Context(), slowSync/10) // it applies the entry
@@ -243,7 +243,7 @@ func (r *walRig) crashInGatheredRounds(seed uint64) (crashes []crashPoint) {
 			for range 15 {
 				announce(l)
 				if rng.IntN(4) > 0 {
-					logextra.Of(l).AnnounceBacklog()
+					l.Internal().AnnounceBacklog()
 				}
 				wait.For(r.t.Context(), time.Duration(rng.Int64N(int64(slowSync*5/4))))
 				if rng.IntN(8) > 0 {

@@ -168,7 +168,7 @@ func (p *Partition) afterAppend(pd *pending) error {
 		return nil // its transaction has ended
 	}
 	cfg := p.config.Load()
-	if n := p.tooFewInSync(cfg, pd.acks); n > 0 {
+	if n := p.tooFewInSync(pd.acks); n > 0 {
 		return protocol.Errorf(kerr.NotEnoughReplicasAfterAppend, "the records are written, and %d of %d replicas are in sync: min.insync.replicas is %d", n, p.replicas.Load(), cfg.MinInsyncReplicas)
 	}
 	return nil

@@ -57,11 +57,6 @@ type Proposer interface {
 	CheckLog()
 }
 
-// Group is what a partition proposes to.
-//
-// Deprecated: use [Proposer].
-type Group = Proposer
-
 // Config is the part of a topic's configuration that its partitions need. It is replaced
 // as a whole, and never changed.
 type Config struct {
@@ -193,6 +188,12 @@ func (p *Partition) SetConfig(cfg Config) { p.config.Store(&cfg) }
 // SetReplicas says how many replicas the partition has. min.insync.replicas never asks
 // for more than that.
 func (p *Partition) SetReplicas(n int) { p.replicas.Store(int32(n)) }
+
+// MinInSync returns how many replicas must be in sync for a write with acks=all. That is min.insync.replicas, or
+// the number of replicas if that is lower, as in Kafka.
+func (p *Partition) MinInSync() int {
+	return min(p.config.Load().MinInsyncReplicas, int(p.replicas.Load()))
+}
 
 // SetInSync says how many replicas are in sync, this one included. It matters while this
 // replica leads.

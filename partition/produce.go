@@ -100,11 +100,6 @@ func (p *Partition) refuse(err error, tag int, sink ProduceSink) {
 	sink.Released(tag)
 }
 
-// AnnounceMore does nothing.
-//
-// Deprecated: syncs are shared without it.
-func (p *Partition) AnnounceMore() {}
-
 func (p *Partition) failure(err error) ProduceResult {
 	return ProduceResult{
 		BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.logStart.Load(),
@@ -141,18 +136,16 @@ func (p *Partition) refusal(cfg *Config, acks int16) error {
 	if _, err := p.writable(); err != nil {
 		return err
 	}
-	if n := p.tooFewInSync(cfg, acks); n > 0 {
+	if n := p.tooFewInSync(acks); n > 0 {
 		return protocol.Errorf(kerr.NotEnoughReplicas, "%d of %d replicas are in sync, min.insync.replicas is %d", n, p.replicas.Load(), cfg.MinInsyncReplicas)
 	}
 	return nil
 }
 
 // tooFewInSync returns how many replicas are in sync if that is too few for a request with such
-// acks, or 0 if they are enough. If min.insync.replicas is more than there are replicas, all of
-// them are enough, as in Kafka.
-func (p *Partition) tooFewInSync(cfg *Config, acks int16) int {
-	needed := min(cfg.MinInsyncReplicas, int(p.replicas.Load()))
-	if n := int(p.inSync.Load()); acks == AcksAll && n < needed {
+// acks, or 0 if they are enough.
+func (p *Partition) tooFewInSync(acks int16) int {
+	if n := int(p.inSync.Load()); acks == AcksAll && n < p.MinInSync() {
 		return n
 	}
 	return 0

@@ -1,16 +1,12 @@
 package replication
 
-import (
-	"github.com/hashicorp/raft"
-
-	"github.com/fanfold/fanfold/internal/logextra"
-)
+import "github.com/hashicorp/raft"
 
 // announce tells the write-ahead log that raft is about to store entries of this total size, so
 // that a sync for other groups can wait for them. The caller holds g.mu.
 func (g *Group) announce(bytes int) {
 	if g.syncsEachWrite() {
-		logextra.Of(g.mu.log).Announce(bytes)
+		g.mu.log.Internal().Announce(bytes)
 	}
 }
 
@@ -18,7 +14,7 @@ func (g *Group) announce(bytes int) {
 // several voters they wait for a commit first, and no sync should wait for the network. The caller holds g.mu.
 func (g *Group) announceBacklog() {
 	if len(g.mu.queue.waiting) > 0 && g.lone.Load() && g.syncsEachWrite() {
-		logextra.Of(g.mu.log).AnnounceBacklog()
+		g.mu.log.Internal().AnnounceBacklog()
 	}
 }
 

@@ -132,7 +132,7 @@ func (g *Group) overtaken(node int32) {
 // It returns false if ctx has ended.
 func (g *Group) pauseFetching(ctx context.Context, pause time.Duration) bool {
 	for end := time.Now().Add(pause); wait.For(ctx, min(time.Until(end), neededLook)); {
-		if !time.Now().Before(end) || g.needs(g.node.cfg.NodeID) {
+		if !time.Now().Before(end) || g.demand(g.node.cfg.NodeID).needed {
 			return true
 		}
 	}
@@ -162,21 +162,10 @@ func (g *Group) paceBy(ctx context.Context, limit limiter, node int32, l *laggar
 	return l.pacer.wait(ctx, limit, bytes, func() (demand, bool) { return g.demand(node), true })
 }
 
+// demand reports how much the group depends on a node's replica catching up. The replica is needed if writers wait for
+// it, because the other voters are too few. It is urgent if the group has fewer working replicas than it should have
+// until then. A replica that does not lead goes by what the leader has reported.
 func (g *Group) demand(node int32) demand {
-	return demand{written: g.written.Load(), needed: g.needs(node), urgent: g.lacks(node)}
-}
-
-// lacks reports whether the group has fewer working replicas than it should have until a node's replica has caught up.
-func (g *Group) lacks(node int32) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	votes := slices.ContainsFunc(g.mu.servers, func(s raft.Server) bool { return s.Suffrage == raft.Voter && nodeOf(s.ID) == node })
-	return votes || g.workingVoters() < len(g.mu.target)
-}
-
-// needs reports whether writers wait for a node's replica, because the other voters are too few. A replica
-// that does not lead goes by what the leader has told.
-func (g *Group) needs(node int32) bool {
 	led, _ := g.node.LeaderOf(g.cfg.ID)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -194,10 +183,17 @@ func (g *Group) needs(node int32) bool {
 			others++
 		}
 	}
-	if !votes { // it cannot make up for a voter that is only slow, and a new replica does not know the voters yet
-		return g.mu.term != 0 && g.workingVoters() < int(g.minInSync.Load())
+	d := demand{written: g.written.Load()}
+	minInSync := int(g.minInSync.Load())
+	if votes {
+		d.needed = others < max(election.Majority(voters), min(minInSync, voters))
+		d.urgent = true
+	} else { // it cannot make up for a voter that is only slow, and a new replica does not know the voters yet
+		working := g.workingVoters()
+		d.needed = g.mu.term != 0 && working < minInSync
+		d.urgent = working < len(g.mu.target)
 	}
-	return others < max(election.Majority(voters), min(int(g.minInSync.Load()), voters))
+	return d
 }
 
 // keepsUp reports whether a replica of the group that this one leads could confirm a write at once.

@@ -22,7 +22,7 @@
 //   - Elections: internal/election decides; elections.go runs it, and candidate.go is a
 //     replica as it sees it. Leaders that stop leading: step_down.go, leave_leader.go,
 //     give_up.go, handover.go and resign.go. Who leads what: leaders.go. Whether that is still true:
-//     confirm.go. Calls that are not public: extra.go, and faults.go for a node with a
+//     confirm.go. Calls for this module only: extra.go, and faults.go for a node with a
 //     storage fault.
 //   - Transport: router.go for a node, transport*.go for a group, rpc.go for Raft's
 //     requests, group_heartbeats.go and commit_notices.go for what many groups send together.

@@ -9,12 +9,9 @@ import (
 // extraCalls implements raftextra.Group.
 type extraCalls struct{ g *Group }
 
-func init() {
-	raftextra.Of = func(group any) raftextra.Group { return extraCalls{group.(*Group)} }
-	raftextra.OfNode = func(node any) raftextra.Node { return nodeFaults{node.(*Node)} }
-	raftextra.OfMetadata = func(group any) raftextra.Metadata { return metadataFaults{group.(*MetadataGroup)} }
-	raftextra.ReplayMetadata = func(dir string, machine any) error { return replayMetadata(dir, machine.(MetadataMachine)) }
-}
+// Internal returns the calls that a broker needs for fetches.
+// It is not for use outside this module, and may change in any release.
+func (g *Group) Internal() raftextra.Group { return extraCalls{g} }
 
 func (e extraCalls) ConfirmedSince(t time.Time) bool { return e.g.confirmedSince(t) }
 

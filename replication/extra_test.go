@@ -6,8 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/fanfold/fanfold/internal/raftextra"
 )
 
 // A write confirms the leader only for requests that arrived before it, and only briefly.
@@ -18,11 +16,11 @@ func TestClusterWriteConfirmsLeader(t *testing.T) {
 		c.put(id)
 		leader := c.leader(id)
 		for node, p := range c.nodes {
-			if got := raftextra.Of(p.parts[id].group).ConfirmedSince(arrived); got != (node == leader) {
+			if got := p.parts[id].group.Internal().ConfirmedSince(arrived); got != (node == leader) {
 				t.Errorf("node %d is confirmed: %v; the leader is %d", node, got, leader)
 			}
 		}
-		group := raftextra.Of(c.nodes[leader].parts[id].group)
+		group := c.nodes[leader].parts[id].group.Internal()
 		if group.ConfirmedSince(time.Now()) {
 			t.Error("a write confirms the leader for a later request")
 		}
@@ -53,7 +51,7 @@ func TestClusterNoticesArePromptForConsumers(t *testing.T) {
 		if got := max(lag(), lag()); got < noticeRest/2 {
 			t.Errorf("without consumers, a notice followed the last one after %v", got)
 		}
-		raftextra.Of(follower).FetchedFromFollower()
+		follower.Internal().FetchedFromFollower()
 		lag() // the current rest runs out
 		if got := max(lag(), lag()); got > 2*noticePause {
 			t.Errorf("with a consumer, the follower learned of a commit after %v", got)

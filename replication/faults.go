@@ -13,6 +13,10 @@ const runningWithin = time.Second
 // nodeFaults implements raftextra.Node. The node decides when it withdraws (internal/node/health.go).
 type nodeFaults struct{ n *Node }
 
+// Internal returns the calls with which a node withdraws from its cluster.
+// It is not for use outside this module, and may change in any release.
+func (n *Node) Internal() raftextra.Node { return nodeFaults{n} }
+
 func (f nodeFaults) SetFault(fault raftextra.Fault) {
 	l := f.n.liveness
 	l.mu.Lock()
@@ -50,7 +54,7 @@ func (f nodeFaults) SetParticipation(p raftextra.Participation) {
 	})
 	if p == raftextra.Withdrawn {
 		// Calls between nodes have no timeout, because they fail with their connection when a node dies.
-		raftextra.Reconnect(n.cfg.Router.mesh)
+		n.cfg.Router.mesh.Reconnect()
 	}
 }
 
@@ -74,6 +78,10 @@ const recoveredAfter = 3 * time.Second
 
 // metadataFaults implements raftextra.Metadata.
 type metadataFaults struct{ g *MetadataGroup }
+
+// Internal returns the calls that report storage faults.
+// It is not for use outside this module, and may change in any release.
+func (g *MetadataGroup) Internal() raftextra.Metadata { return metadataFaults{g} }
 
 func (f metadataFaults) Failure() error {
 	g := f.g

@@ -171,7 +171,7 @@ func (g *Group) installWanted(from raft.ServerID, index, term uint64) error {
 	if index > 0 && g.holds(index, term) {
 		return nil
 	}
-	if g.installDue.Load() || g.isPutOff() || !g.node.installs.enter(g.needs(g.node.cfg.NodeID)) {
+	if g.installDue.Load() || g.isPutOff() || !g.node.installs.enter(g.demand(g.node.cfg.NodeID).needed) {
 		return errInstalling
 	}
 	g.mu.Lock()

@@ -377,11 +377,6 @@ func (g *Group) wrote(s *store) {
 	}
 }
 
-// AnnounceMore does nothing.
-//
-// Deprecated: syncs are shared without it.
-func (g *Group) AnnounceMore() {}
-
 // writeMark writes the log's durable mark. The node's ticker calls it.
 func (g *Group) writeMark() {
 	g.mu.Lock()

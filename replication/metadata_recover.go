@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fanfold/fanfold/internal/raftextra"
 	"github.com/fanfold/fanfold/internal/vfs"
 )
 
@@ -37,100 +38,109 @@ type RecoverConfig struct {
 // configuration in its log, committed or not. After an error the function can be called
 // again.
 func RecoverMetadata(cfg RecoverConfig) error {
-	if cfg.FS == nil {
-		cfg.FS = vfs.OS
-	}
-	store, last, err := openStopped(cfg.FS, cfg.Dir)
+	m, err := OpenStoppedMetadata(cfg.FS, cfg.Dir)
 	if err != nil {
 		return err
 	}
-	defer store.Close()
-	g := &MetadataGroup{cfg: MetadataConfig{NodeID: cfg.NodeID, ServerID: fmt.Sprint(cfg.NodeID)}}
-	conf := raft.Configuration{Servers: []raft.Server{{
-		Suffrage: raft.Voter, ID: g.serverID(), Address: g.address(Member{Node: cfg.NodeID, Directory: cfg.Directory}),
-	}}}
-	term, err := store.GetUint64([]byte(keyCurrentTerm))
-	if err != nil && err.Error() != errNotFound.Error() {
-		return fmt.Errorf("recover metadata: %w", err)
-	}
-	term = max(term, last.term) + 1
-	if err := store.SetUint64([]byte(keyCurrentTerm), term); err != nil {
-		return fmt.Errorf("recover metadata: %w", err)
-	}
-	added := []*raft.Log{{Index: last.index + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}}
-	if cfg.Command != nil {
-		added = append(added, &raft.Log{Index: last.index + 2, Term: term, Type: raft.LogCommand, Data: cfg.Command})
-	}
-	if err := store.StoreLogs(added); err != nil {
-		return fmt.Errorf("recover metadata: %w", err)
-	}
-	return nil
+	defer m.Close()
+	return m.Recover(cfg.NodeID, cfg.Directory, cfg.Command)
 }
 
 // MetadataIndex returns the last entry of a stopped node's metadata. Of several nodes, the
 // one with the higher term knows more. If the terms are equal, it is the one with the
 // higher index.
 func MetadataIndex(fsys vfs.FS, dir string) (index, term uint64, err error) {
-	if fsys == nil {
-		fsys = vfs.OS
-	}
-	store, last, err := openStopped(fsys, dir)
+	m, err := OpenStoppedMetadata(fsys, dir)
 	if err != nil {
 		return 0, 0, err
 	}
-	return last.index, last.term, store.Close()
+	index, term = m.Last()
+	return index, term, m.Close()
 }
 
-// replayMetadata implements raftextra.ReplayMetadata.
-func replayMetadata(dir string, machine MetadataMachine) error {
-	store, last, err := openStopped(vfs.OS, dir)
-	if err != nil {
-		return err
+// stoppedMetadata implements raftextra.StoppedMetadata.
+type stoppedMetadata struct {
+	dir           string
+	store         MetadataStore
+	snapshot      []byte // the state up to snapshotIndex, which is 0 without a snapshot
+	snapshotIndex uint64
+	last          logPosition
+}
+
+func (m *stoppedMetadata) Last() (index, term uint64) { return m.last.index, m.last.term }
+
+func (m *stoppedMetadata) Close() error { return m.store.Close() }
+
+func (m *stoppedMetadata) Recover(node int32, directory [16]byte, command []byte) error {
+	g := &MetadataGroup{cfg: MetadataConfig{NodeID: node, ServerID: fmt.Sprint(node)}}
+	conf := raft.Configuration{Servers: []raft.Server{{
+		Suffrage: raft.Voter, ID: g.serverID(), Address: g.address(Member{Node: node, Directory: directory}),
+	}}}
+	term, err := m.store.GetUint64([]byte(keyCurrentTerm))
+	if err != nil && err.Error() != errNotFound.Error() {
+		return fmt.Errorf("recover metadata: %w", err)
 	}
-	defer store.Close()
-	snapshot, found, err := (&snapshotStore{fs: vfs.OS, dir: dir}).load()
-	if err == nil && found {
-		err = machine.Restore(snapshot.state)
+	term = max(term, m.last.term) + 1
+	if err := m.store.SetUint64([]byte(keyCurrentTerm), term); err != nil {
+		return fmt.Errorf("recover metadata: %w", err)
 	}
-	for index := snapshot.index + 1; err == nil && index <= last.index; index++ {
-		var entry raft.Log
-		if err = store.GetLog(index, &entry); err == nil && entry.Type == raft.LogCommand {
-			machine.Apply(index, entry.Data)
-		}
+	added := []*raft.Log{{Index: m.last.index + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}}
+	if command != nil {
+		added = append(added, &raft.Log{Index: m.last.index + 2, Term: term, Type: raft.LogCommand, Data: command})
 	}
-	if err != nil {
-		return fmt.Errorf("metadata in %s: %w", dir, err)
+	if err := m.store.StoreLogs(added); err != nil {
+		return fmt.Errorf("recover metadata: %w", err)
 	}
 	return nil
 }
 
-// openStopped opens the metadata of a node that is stopped.
-func openStopped(fsys vfs.FS, dir string) (MetadataStore, logPosition, error) {
+func (m *stoppedMetadata) Replay(restore func(state []byte) error, apply func(index uint64, command []byte)) (err error) {
+	if m.snapshotIndex > 0 {
+		err = restore(m.snapshot)
+	}
+	for index := m.snapshotIndex + 1; err == nil && index <= m.last.index; index++ {
+		var entry raft.Log
+		if err = m.store.GetLog(index, &entry); err == nil && entry.Type == raft.LogCommand {
+			apply(index, entry.Data)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("metadata in %s: %w", m.dir, err)
+	}
+	return nil
+}
+
+// OpenStoppedMetadata opens the metadata of a node that is stopped. A nil fsys means vfs.OS.
+// It is not for use outside this module, and may change in any release.
+func OpenStoppedMetadata(fsys vfs.FS, dir string) (raftextra.StoppedMetadata, error) {
+	if fsys == nil {
+		fsys = vfs.OS
+	}
 	has, err := HasMetadata(fsys, dir)
 	if err == nil && !has {
 		err = errors.New("there are none of a cluster")
 	}
 	if err != nil {
-		return nil, logPosition{}, fmt.Errorf("metadata in %s: %w", dir, err)
+		return nil, fmt.Errorf("metadata in %s: %w", dir, err)
 	}
 	store, err := openMetadataStore(fsys, dir)
 	if err != nil {
-		return nil, logPosition{}, fmt.Errorf("metadata in %s: %w", dir, err)
+		return nil, fmt.Errorf("metadata in %s: %w", dir, err)
 	}
-	m, _, err := (&snapshotStore{fs: fsys, dir: dir}).load()
+	snapshot, _, err := (&snapshotStore{fs: fsys, dir: dir}).load()
 	var last logPosition
 	if err == nil {
-		err = fitLog(store, m)
+		err = fitLog(store, snapshot)
 	}
 	if err == nil {
 		last, err = lastEntry(store)
 	}
 	if err != nil {
 		store.Close()
-		return nil, last, fmt.Errorf("metadata in %s: %w", dir, err)
+		return nil, fmt.Errorf("metadata in %s: %w", dir, err)
 	}
-	if last.index < m.index {
-		last = logPosition{m.index, m.term}
+	if last.index < snapshot.index {
+		last = logPosition{snapshot.index, snapshot.term}
 	}
-	return store, last, nil
+	return &stoppedMetadata{dir: dir, store: store, snapshot: snapshot.state, snapshotIndex: snapshot.index, last: last}, nil
 }

@@ -40,16 +40,6 @@ type Router struct {
 	}
 }
 
-// Switch is the former name of Router.
-//
-// Deprecated: use [Router].
-type Switch = Router
-
-// NewSwitch makes a Router.
-//
-// Deprecated: use [NewRouter].
-func NewSwitch(mesh *peer.Mesh) *Router { return NewRouter(mesh) }
-
 // NewRouter registers the Raft requests with a mesh that has not been started yet.
 func NewRouter(mesh *peer.Mesh) *Router {
 	s := &Router{mesh: mesh, room: newBudget(receiveBytes)}

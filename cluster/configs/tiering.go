@@ -59,13 +59,6 @@ func (c *TopicConfig) LocalRetention() (millis, bytes int64) {
 	return millis, bytes
 }
 
-// SetsTiering reports whether any config of tiered storage differs from its default.
-//
-// Deprecated: it served a check of the feature level, and every serving cluster now has tiered storage.
-func (c *TopicConfig) SetsTiering() bool {
-	return c.RemoteStorage || c.RemoteLogCopyDisable || c.RemoteLogDeleteOnDisable || c.LocalRetentionMillis != asWholeLog || c.LocalRetentionBytes != asWholeLog
-}
-
 // CheckTiering returns why a topic cannot get these configs (KIP-405, KIP-950). wasTiered is its remote.storage.enable so far.
 func (c *TopicConfig) CheckTiering(wasTiered bool) error {
 	millis, bytes := c.LocalRetention()

@@ -82,14 +82,15 @@ type recoveredMetadata struct {
 	Recovered bool `json:"recovered"`
 }
 
-func (a *app) recoverMetadata(ctx context.Context, dir string, execute, force, asJSON bool) error {
-	m, err := node.LookAtMetadata(dir, false)
+func (a *app) recoverMetadata(ctx context.Context, dir string, execute, force, asJSON bool) (err error) {
+	m, err := node.OpenStopped(dir)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, m.Close()) }()
 	var running []node.RunningNode
 	if !force {
-		if running, err = node.OthersRunning(ctx, dir, m.NodeID); err != nil {
+		if running, err = m.OthersRunning(ctx); err != nil {
 			return err
 		}
 	}
@@ -97,7 +98,7 @@ func (a *app) recoverMetadata(ctx context.Context, dir string, execute, force, a
 		if len(running) > 0 {
 			return fmt.Errorf("nothing was changed, because %s", stillRunningText(running))
 		}
-		if m, err = node.LookAtMetadata(dir, true); err != nil {
+		if err := m.Recover(); err != nil {
 			return err
 		}
 	}
@@ -105,7 +106,7 @@ func (a *app) recoverMetadata(ctx context.Context, dir string, execute, force, a
 		fmt.Fprintf(a.stderr, "warning: %s\n", stillRunningText(running))
 	}
 	if asJSON {
-		return a.writeJSON(recoveredMetadata{m, execute})
+		return a.writeJSON(recoveredMetadata{m.StoppedMetadata, execute})
 	}
 	fmt.Fprintf(a.stdout, "Node %d has the cluster's metadata up to entry %d of term %d.\n", m.NodeID, m.Index, m.Term)
 	if execute {

@@ -1,5 +1,6 @@
 // Package logextra has the calls of package log that are not part of that package's public API.
 // Other programs can import log, so a method that was added there could never be removed.
+// Log.Internal returns these calls.
 package logextra
 
 // Announcer tells the write-ahead log about a log's coming writes, so that they can share a sync with
@@ -12,6 +13,3 @@ type Announcer interface {
 	// The next call of Announce cancels it.
 	AnnounceBacklog()
 }
-
-// Of returns the calls of a *log.Log. Package log sets it.
-var Of func(log any) Announcer

@@ -35,7 +35,7 @@ func (n *Node) serviceFindings() []finding.Finding {
 	if h := n.health.Load(); h != nil {
 		s = *h.state.Load()
 	}
-	hanging, longest := raftextra.OfNode(n.raft).HangingWrites()
+	hanging, longest := n.raft.Internal().HangingWrites()
 	switch {
 	case s.outage != nil:
 		f = finding.OfOutage(s.outage.Error(), s.outage == errCutOff)
@@ -54,7 +54,7 @@ func (n *Node) serviceFindings() []finding.Finding {
 
 // metadataFindings reports a metadata store that is offline. The node then learns of no changes, and has no vote.
 func (n *Node) metadataFindings() []finding.Finding {
-	err := raftextra.OfMetadata(n.metadata).Failure()
+	err := n.metadata.Internal().Failure()
 	if err == nil || n.health.Load().Withdrawn() { // serviceFindings then has the error
 		return nil
 	}

@@ -211,7 +211,7 @@ func (n *Node) startHealth() {
 	if n.mesh == nil {
 		return
 	}
-	h := &Health{node: n, raft: raftextra.OfNode(n.raft), metadata: raftextra.OfMetadata(n.metadata)}
+	h := &Health{node: n, raft: n.raft.Internal(), metadata: n.metadata.Internal()}
 	h.state.Store(&healthState{})
 	n.health.Store(h)
 	n.done.Go(func() { h.probe.run(n.running, n) })

@@ -51,7 +51,7 @@ func GroupOf(core Core, id replication.GroupID) raftextra.Group {
 	if r == nil || r.group == nil {
 		return nil
 	}
-	return raftextra.Of(r.group)
+	return r.group.Internal()
 }
 
 // Reaches reports whether another node's replica of a partition that is led here has

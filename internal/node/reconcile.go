@@ -234,7 +234,7 @@ func (n *Node) openMissing(ctx context.Context, image *cluster.Image, node *conf
 			}
 			applySettings(have, s)
 		}
-		setReplicas(now, s)
+		setReplicas(now)
 		jobs = append(jobs, n.openJobs(ctx, now, s)...)
 	}
 	wait.Parallel(jobs, openersInParallel)
@@ -255,13 +255,13 @@ func (n *Node) openMissing(ctx context.Context, image *cluster.Image, node *conf
 
 // setReplicas tells the partitions of a topic how many replicas they have, and their groups
 // which replicas they should have.
-func setReplicas(t *localTopic, s topicSettings) {
+func setReplicas(t *localTopic) {
 	for number, r := range t.replicas {
 		if r != nil && r.group != nil {
 			p := &t.topic.Partitions[number]
 			r.part.SetReplicas(p.ReplicationFactor())
 			r.group.SetReplicas(p.Servers())
-			r.group.SetMinInSync(min(s.partition.MinInsyncReplicas, p.ReplicationFactor()))
+			r.group.SetMinInSync(r.part.MinInSync())
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
 	"slices"
@@ -24,29 +25,56 @@ type StoppedMetadata struct {
 	Index  uint64 `json:"index"` // of the last entry
 }
 
-// LookAtMetadata reads what a stopped node's data directory has of the cluster's metadata.
-// With recover it makes that the metadata of the whole cluster, and this node the only one
-// that votes on it. The comment of replication.RecoverMetadata says what may be lost.
-func LookAtMetadata(dataDir string, recover bool) (m StoppedMetadata, err error) {
+// Stopped is the data directory of a node that is not running. It stays locked until Close.
+type Stopped struct {
+	StoppedMetadata
+	directory [16]byte
+	lock      io.Closer
+	store     raftextra.StoppedMetadata
+}
+
+// OpenStopped opens a stopped node's copy of the cluster's metadata.
+func OpenStopped(dataDir string) (*Stopped, error) {
 	d, err := readDataDir(vfs.OS, dataDir)
 	if err != nil {
-		return m, fmt.Errorf("data directory %s: %w", dataDir, err)
+		return nil, fmt.Errorf("data directory %s: %w", dataDir, err)
 	}
-	lock, _, err := openDataDir(vfs.OS, dataDir, d.NodeID)
-	if lock != nil {
-		defer func() { err = errors.Join(err, lock.Close()) }()
+	s := &Stopped{directory: d.ID}
+	s.lock, _, err = openDataDir(vfs.OS, dataDir, d.NodeID)
+	if err == nil {
+		s.store, err = replication.OpenStoppedMetadata(vfs.OS, filepath.Join(dataDir, "metadata"))
 	}
 	if err != nil {
-		return m, err
+		if s.lock != nil {
+			err = errors.Join(err, s.lock.Close())
+		}
+		return nil, err
 	}
-	dir := filepath.Join(dataDir, "metadata")
-	m.NodeID = d.NodeID
-	if m.Index, m.Term, err = replication.MetadataIndex(vfs.OS, dir); err != nil || !recover {
-		return m, err
+	s.NodeID = d.NodeID
+	s.Index, s.Term = s.store.Last()
+	return s, nil
+}
+
+// Close closes the store, and unlocks the directory.
+func (s *Stopped) Close() error { return errors.Join(s.store.Close(), s.lock.Close()) }
+
+// Recover makes this copy the metadata of the whole cluster, and this node its only voter.
+// The comment of replication.RecoverMetadata says what may be lost.
+func (s *Stopped) Recover() error {
+	return s.store.Recover(s.NodeID, s.directory, cluster.Encode(leftOut(s.NodeID)))
+}
+
+// LookAtMetadata reads what a stopped node's data directory has of the cluster's metadata.
+// With recover it also calls [Stopped.Recover].
+func LookAtMetadata(dataDir string, recover bool) (StoppedMetadata, error) {
+	s, err := OpenStopped(dataDir)
+	if err != nil {
+		return StoppedMetadata{}, err
 	}
-	return m, replication.RecoverMetadata(replication.RecoverConfig{
-		Dir: dir, NodeID: d.NodeID, Directory: d.ID, Command: cluster.Encode(leftOut(d.NodeID)),
-	})
+	if recover {
+		err = s.Recover()
+	}
+	return s.StoppedMetadata, errors.Join(err, s.Close())
 }
 
 // A RunningNode is a node with an address that accepts connections.
@@ -61,16 +89,17 @@ const runningProbeTimeout = 3 * time.Second
 // OthersRunning returns the other nodes of a stopped node's cluster that still run, in the order of their ids. It tries
 // all their addresses, because a firewall or a wrong MTU may affect only the one for other nodes. It sends nothing, so
 // it needs no credentials.
-func OthersRunning(ctx context.Context, dataDir string, self int32) ([]RunningNode, error) {
+func (s *Stopped) OthersRunning(ctx context.Context) ([]RunningNode, error) {
 	machine := cluster.NewMachine()
-	if err := raftextra.ReplayMetadata(filepath.Join(dataDir, "metadata"), replayedMachine{machine}); err != nil {
+	apply := func(index uint64, command []byte) { machine.Apply(index, command) }
+	if err := s.store.Replay(machine.Restore, apply); err != nil {
 		return nil, err
 	}
 	nodes := machine.Image().Nodes()
 	probed := make([]RunningNode, len(nodes))
 	var probes sync.WaitGroup
 	for i, other := range nodes {
-		if other.ID != self {
+		if other.ID != s.NodeID {
 			probes.Go(func() { probed[i] = RunningNode{other.ID, firstAccepting(ctx, other.Listeners)} })
 		}
 	}
@@ -89,11 +118,4 @@ func firstAccepting(ctx context.Context, listeners []cluster.Listener) string {
 		}
 	}
 	return ""
-}
-
-// replayedMachine makes a cluster.Machine a replication.MetadataMachine.
-type replayedMachine struct{ *cluster.Machine }
-
-func (m replayedMachine) Apply(index uint64, command []byte) any {
-	return m.Machine.Apply(index, command)
 }

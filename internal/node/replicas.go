@@ -151,7 +151,7 @@ func (n *Node) openReplica(ctx context.Context, t *cluster.Topic, number int32, 
 		cannot(err)
 		return r
 	}
-	group.SetMinInSync(min(s.partition.MinInsyncReplicas, p.ReplicationFactor()))
+	group.SetMinInSync(r.part.MinInSync())
 	r.group = group
 	r.part.Bind(group)
 	group.SetReplicas(p.Servers())

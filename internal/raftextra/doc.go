@@ -1,5 +1,6 @@
 // Package raftextra gives a node calls of package replication that are not part of that package's public API.
 // Other programs can import replication, so a method that was added there could never be removed.
+// The Internal methods of Group, Node and MetadataGroup return these calls.
 package raftextra
 
 import "time"
@@ -19,6 +20,3 @@ type Group interface {
 	// then announces commits without delay.
 	FetchedFromFollower()
 }
-
-// Of returns the calls of a *replication.Group. Package replication sets it.
-var Of func(group any) Group

@@ -50,18 +50,16 @@ type Metadata interface {
 	Hangs() bool
 }
 
-// Package peer sets Reconnect, and package replication sets the others.
-var (
-	// OfNode returns the calls of a *replication.Node.
-	OfNode func(node any) Node
-	// OfMetadata returns the calls of a *replication.MetadataGroup.
-	OfMetadata func(group any) Metadata
-	// ReplayMetadata passes the metadata in a stopped node's directory to a replication.MetadataMachine, including the
-	// commands that may not be committed.
-	ReplayMetadata func(dir string, machine any) error
-	// Reconnect closes all connections of a *peer.Mesh, which then opens new ones.
-	Reconnect func(mesh any)
-)
+// StoppedMetadata is the open metadata store of a node that is not running.
+type StoppedMetadata interface {
+	// Last returns the position of the last entry.
+	Last() (index, term uint64)
+	// Replay passes on the snapshot, if there is one, and then the later commands, which may not all be committed.
+	Replay(restore func(state []byte) error, apply func(index uint64, command []byte)) error
+	// Recover does what replication.RecoverMetadata describes. Only Close may be called afterwards.
+	Recover(node int32, directory [16]byte, command []byte) error
+	Close() error
+}
 
 // Abandoner is the request of a proposal whose caller can be answered while the proposal is still being written.
 type Abandoner interface {

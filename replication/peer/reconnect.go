@@ -1,19 +1,12 @@
 package peer
 
-import (
-	"errors"
-
-	"github.com/fanfold/fanfold/internal/raftextra"
-)
-
-func init() {
-	raftextra.Reconnect = func(mesh any) { mesh.(*Mesh).reconnect() }
-}
+import "errors"
 
 var errReconnects = errors.New("this node has closed its connections, to end the calls on them")
 
-// reconnect closes the connections to all nodes. They are dialed again as after any other loss.
-func (m *Mesh) reconnect() {
+// Reconnect closes the connections to all nodes. They are dialed again as after any other loss.
+// It is not for use outside this module, and may change in any release.
+func (m *Mesh) Reconnect() {
 	var conns []*conn
 	m.mu.RLock()
 	for _, n := range m.mu.nodes {

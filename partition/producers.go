@@ -85,7 +85,7 @@ func (pr *producer) latest() (epoch int16, last int32) {
 // find looks for a batch among those remembered of its epoch.
 func (pr *producer) find(h *record.Header) knownBatch {
 	for _, pd := range pr.inFlight {
-		if f := &pd.header; f.ProducerEpoch == h.ProducerEpoch && f.BaseSequence == h.BaseSequence && f.LastSequence() == h.LastSequence() {
+		if f := &pd.header; f.ProducerEpoch == h.ProducerEpoch && repeats(h, f.BaseSequence, f.LastSequence()) {
 			return knownBatch{found: true, inFlight: pd}
 		}
 	}
@@ -93,7 +93,7 @@ func (pr *producer) find(h *record.Header) knownBatch {
 		return knownBatch{}
 	}
 	for _, b := range pr.batches {
-		if b.firstSequence == h.BaseSequence && b.lastSequence == h.LastSequence() {
+		if repeats(h, b.firstSequence, b.lastSequence) {
 			return knownBatch{found: true, committed: b}
 		}
 	}
@@ -131,7 +131,7 @@ func (t *producerTable) check(h *record.Header) (knownBatch, error) {
 	switch {
 	case h.ProducerEpoch < epoch:
 		return knownBatch{}, epochOver(h, epoch)
-	case h.ProducerEpoch > epoch && h.BaseSequence != 0:
+	case h.ProducerEpoch > epoch && h.BaseSequence != 0 && !isTokenProducer(h.ProducerID):
 		return knownBatch{}, protocol.Errorf(kerr.OutOfOrderSequenceNumber, "producer %d begins epoch %d at sequence %d instead of 0", h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case h.ProducerEpoch == epoch && h.BaseSequence != record.AddSequence(last, 1):
 		return knownBatch{}, protocol.Errorf(kerr.OutOfOrderSequenceNumber, "producer %d epoch %d sent sequence %d, %d was expected", h.ProducerID, h.ProducerEpoch, h.BaseSequence, record.AddSequence(last, 1))

@@ -44,7 +44,7 @@ type beginning struct {
 
 // checkBeginning refuses a batch of an unknown producer that may have others before it.
 func (t *producerTable) checkBeginning(h *record.Header, now int64) error {
-	if h.BaseSequence == 0 || t.byID[h.ProducerID] != nil {
+	if h.BaseSequence == 0 || isTokenProducer(h.ProducerID) || t.byID[h.ProducerID] != nil {
 		return nil
 	}
 	key := beginningKey{h.ProducerID, h.ProducerEpoch}

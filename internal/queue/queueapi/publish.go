@@ -132,11 +132,14 @@ func (pass Pass) Append(ctx context.Context, t *cluster.Topic, messages []Messag
 	if err := checkTopicName(t.Name); err != nil {
 		return nil, err
 	}
-	return pass.s.publishAll(ctx, &publishing{topic: t, messages: messages}, pass.s.anyPartition(t))
+	return pass.s.publishAll(ctx, &publishing{topic: t, messages: messages}, pass.s.anyPartition(t), (*publishing).sendAll)
 }
 
+// A partitionSender sends the messages of one partition, and sets their results.
+type partitionSender func(p *publishing, ctx context.Context, number int32, indexes []int)
+
 // publishAll completes p, and sends its messages. withoutKey is the partition for those that have no key.
-func (s *Service) publishAll(ctx context.Context, p *publishing, withoutKey int32) ([]Published, error) {
+func (s *Service) publishAll(ctx context.Context, p *publishing, withoutKey int32, send partitionSender) ([]Published, error) {
 	if err := s.begin(); err != nil {
 		return nil, err
 	}
@@ -149,9 +152,9 @@ func (s *Service) publishAll(ctx context.Context, p *publishing, withoutKey int3
 	var wg sync.WaitGroup
 	for number, indexes := range byPartition {
 		if len(byPartition) == 1 {
-			p.sendAll(ctx, number, indexes)
+			send(p, ctx, number, indexes)
 		} else {
-			wg.Go(func() { p.sendAll(ctx, number, indexes) })
+			wg.Go(func() { send(p, ctx, number, indexes) })
 		}
 	}
 	wg.Wait()
@@ -275,42 +278,42 @@ func (m *Message) checkTTL() error {
 const batchBytes = 512 << 10
 
 // sendAll sends the messages of one partition, one batch at a time. If the partition fails, the remaining messages
-// are not sent, so that they cannot overtake a message that the client retries. With a producer there is only one batch.
+// are not sent, so that they cannot overtake a message that the client retries.
 func (p *publishing) sendAll(ctx context.Context, number int32, indexes []int) {
 	for alone := 0; len(indexes) > 0; alone-- {
 		n := 1
 		for bytes := p.size(indexes[0]); alone <= 0 && n < len(indexes); n++ {
-			if bytes += p.size(indexes[n]); bytes > batchBytes && p.producer == nil {
+			if bytes += p.size(indexes[n]); bytes > batchBytes {
 				break
 			}
 		}
-		send := p.send
-		if p.producer != nil {
-			send = p.sendWithToken
-		}
-		stored, err := send(ctx, number, indexes[:n])
+		stored, err := p.send(ctx, number, indexes[:n])
 		ofMessage := errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.InvalidRecord)
-		full := errors.Is(err, kerr.PolicyViolation)
-		if (ofMessage || full) && n > 1 && p.producer == nil {
+		if n > 1 && (ofMessage || errors.Is(err, kerr.PolicyViolation)) {
 			alone = n + 1 // send them one by one, to find out which of them the topic refuses
 			continue
-		}
-		if full {
-			_, text := protocol.ErrorOf(err)
-			err = &Error{Kind: Full, Text: text}
-		}
-		if errors.Is(err, kerr.KafkaStorageError) {
-			_, text := protocol.ErrorOf(err)
-			err = &Error{Kind: Unavailable, Text: text, DiskFull: true}
 		}
 		if err != nil && !ofMessage {
 			n = len(indexes)
 		}
-		for i, index := range indexes[:n] {
-			p.results[index] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable), Identity: p.results[index].Identity}
-			p.results[index].Warning = warningOf(stored.Ignored & p.messages[index].usedOptions())
-		}
+		p.setResults(number, indexes[:n], stored, err)
 		indexes = indexes[n:]
+	}
+}
+
+// setResults gives messages the outcome of a send.
+func (p *publishing) setResults(number int32, indexes []int, stored queue.Published, err error) {
+	switch {
+	case errors.Is(err, kerr.PolicyViolation):
+		_, text := protocol.ErrorOf(err)
+		err = &Error{Kind: Full, Text: text}
+	case errors.Is(err, kerr.KafkaStorageError):
+		_, text := protocol.ErrorOf(err)
+		err = &Error{Kind: Unavailable, Text: text, DiskFull: true}
+	}
+	for i, index := range indexes {
+		p.results[index] = Published{Partition: number, Offset: stored.Offset + int64(i), Err: classify(err, Unavailable), Identity: p.results[index].Identity}
+		p.results[index].Warning = warningOf(stored.Ignored & p.messages[index].usedOptions())
 	}
 }
 
@@ -397,7 +400,7 @@ func (p *publishing) send(ctx context.Context, number int32, indexes []int) (non
 	}
 	b.Reset()
 	if p.producer != nil {
-		b.SetProducer(p.producer.id, p.producer.epoch, 0)
+		b.SetProducer(p.producer.id, p.producer.epoch, p.tokenSequence(indexes))
 	}
 	now, asked := timestamp.UnixMilli(), queue.Headers(0)
 	if p.redriven != 0 {

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"regexp"
 	"strconv"
 
@@ -20,13 +21,12 @@ import (
 
 // A RetryToken lets a client repeat a publish without storing its messages twice. It uses the check that partitions
 // have for Kafka's idempotent producers, so it costs no round trip and the gateway remembers nothing: the token's name
-// determines a producer id, its number is the producer's epoch, and a request writes one batch to each partition, at
-// sequence 0.
+// determines a producer id, its number is the producer's epoch, and a request writes one batch to each partition, whose
+// sequence is a checksum of the messages.
 //
 // A client raises the number for each new request, and uses a name for one request at a time. A repeat must have the
 // same messages, except that it may leave out those whose result was certain. Such results always cover a whole
-// partition, so a partition gets the same batch again, or none. The partition compares only the number of records, so
-// the gateway checks their contents before it reports them as stored.
+// partition, so a partition gets the same batch again, or none.
 type RetryToken struct {
 	name   string
 	number int16
@@ -44,8 +44,8 @@ func ParseRetryToken(text string) (RetryToken, error) {
 	return RetryToken{}, errorf(Invalid, "the retry token is %.80q; write 16 to 64 random letters or digits, a dot, and a number from 0 to 32767", text)
 }
 
-// tokenProducerPrefix is the first byte of the producer ids of tokens. Schedules have the next one, and the ids that a
-// cluster hands out are far lower.
+// tokenProducerPrefix is the first byte of the producer ids of tokens, by which partitions recognize them. Schedules have
+// the next one, and the ids that a cluster hands out are far lower.
 const tokenProducerPrefix = 0x7d
 
 // producer is how the batches of one request are marked.
@@ -86,27 +86,48 @@ func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, 
 		from.avoided = withoutKey
 	}
 	from.reader = func(ctx context.Context) jobs.Node { return s.Cluster(ctx, Itself(c.Listener)) }
-	return s.publishAll(ctx, &publishing{topic: t, messages: messages, producer: &from}, withoutKey)
+	return s.publishAll(ctx, &publishing{topic: t, messages: messages, producer: &from}, withoutKey, (*publishing).sendWithToken)
 }
 
-// sendWithToken is send for all messages of one partition.
-func (p *publishing) sendWithToken(ctx context.Context, number int32, indexes []int) (queue.Published, error) {
+// sendWithToken sends all messages of one partition as one batch.
+func (p *publishing) sendWithToken(ctx context.Context, number int32, indexes []int) {
 	if number == p.producer.avoided {
-		return queue.Published{}, protocol.Errorf(kerr.LeaderNotAvailable,
-			"the message is not stored: partition %d has no leader; try again with the next retry token", number)
+		p.setResults(number, indexes, queue.Published{}, protocol.Errorf(kerr.LeaderNotAvailable,
+			"the message is not stored: partition %d has no leader; try again with the next retry token", number))
+		return
 	}
 	stored, err := p.send(ctx, number, indexes)
 	switch {
 	case errors.Is(err, kerr.InvalidProducerEpoch), errors.Is(err, kerr.OutOfOrderSequenceNumber):
-		return stored, errTokenUsed
+		err = errTokenUsed
 	case err == nil && stored.Earlier:
-		return stored, p.checkEarlier(ctx, number, stored.Offset, indexes)
+		err = p.checkEarlier(ctx, number, stored.Offset, indexes)
 	}
-	return stored, err
+	p.setResults(number, indexes, stored, err)
+}
+
+// tokenChecksumLevel is the feature level from which every leader accepts a checksum as the sequence of a token's batch.
+const tokenChecksumLevel = 16
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// tokenSequence returns the base sequence of a token's batch: a checksum of its keys and values, or 0 below
+// tokenChecksumLevel. Partitions store the sequence, so the checksum must never change.
+func (p *publishing) tokenSequence(indexes []int) int32 {
+	if p.queues.Image().FeatureLevel() < tokenChecksumLevel {
+		return 0
+	}
+	var sum uint32
+	for _, index := range indexes {
+		m := &p.messages[index]
+		sum = crc32.Update(sum+uint32(len(m.Key)), castagnoli, m.Key)
+		sum = crc32.Update(sum+uint32(len(m.Value)), castagnoli, m.Value)
+	}
+	return int32(sum>>2) + 1 // never 0, and the batch's sequences do not wrap around
 }
 
 // checkEarlier compares messages with the batch that an earlier try has stored, and gives their results its timestamp.
-// Headers are left out, because a proxy may add a new trace to each try.
+// That batch may have no checksum. Both comparisons leave out headers, because a proxy may add a new trace to each try.
 func (p *publishing) checkEarlier(ctx context.Context, number int32, first int64, indexes []int) error {
 	ctx, release := context.WithCancel(ctx)
 	defer release()

@@ -3,14 +3,20 @@
 package gateways_test
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
+	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 )
 
 func TestTakeTellsTheTimeOut(t *testing.T) {
@@ -74,6 +80,60 @@ func TestRepeatWithATokenStoresNothingTwice(t *testing.T) {
 		if ready := s.want(1, "GET /v1/queues/q", "", http.StatusOK).Ready; ready != 8 {
 			t.Errorf("%d jobs are ready, want 8", ready)
 		}
+	})
+}
+
+func TestTokenRemembersDeletedMessages(t *testing.T) {
+	withAPI(t, 1, `{"partitions":1}`, func(s *apiRig) {
+		const messages = `{"key":"a","value":"bc"}`
+		first := s.publishWithToken(1, "", 0, messages, http.StatusOK)[0]
+		s.want(1, "POST /v1/queues/q/purge", "", http.StatusOK)
+		kafka := s.Connect()
+		deleted, err := kafka.Admin.DeleteRecords(s.T.Context(), kadm.Offsets{"q": {0: {Topic: "q", At: 1}}})
+		s.Must(cmp.Or(err, deleted.Error()))
+		kafka.Close()
+		for range 2 {
+			if again := s.publishWithToken(1, "?repeat=1s", 0, messages, http.StatusOK)[0]; again.Job != first.Job {
+				s.T.Errorf("the message is job %s, and its repeat is %s", first.Job, again.Job)
+			}
+			s.publishWithToken(1, "", 0, `{"key":"a","value":"other"}`, http.StatusConflict)
+			s.publishWithToken(1, "", 0, `{"key":"ab","value":"c"}`, http.StatusConflict)
+			s.losePower()
+		}
+		s.take(1, "wait=1s", 0)
+	})
+}
+
+// Leaders of release 0.8 refuse a checksum, and the level may rise between a request and its repeat.
+func TestTokenOutlastsAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &simrig.Rig{T: t, Nodes: 1, Cluster: simtest.New(simtest.Config{Seed: 1, Nodes: 1, HTTP: true})}
+		defer r.Stop()
+		r.Node(1).MaxFeatureLevel = 15
+		r.Mend()
+		s := &apiRig{r, r.NewHTTPClient(1)}
+		defer s.client.Close()
+		s.want(1, "PUT /v1/queues/q", `{"partitions":1}`, http.StatusCreated)
+		s.publishWithToken(1, "", 0, `{"value":"a"}`, http.StatusOK)
+		lastSequence := func() int32 {
+			n := r.Node(1).Local()
+			replica, err := n.Replica(n.Image().Topic("q").ID, 0)
+			r.Must(err)
+			return replica.Producers()[0].LastSequence
+		}
+		if got := lastSequence(); got != 0 {
+			t.Errorf("the sequence is %d at level 15, want 0", got)
+		}
+		r.Node(1).MaxFeatureLevel = 0
+		s.losePower()
+		s.Pass(time.Minute)
+		s.publishWithToken(1, "?repeat=60s", 0, `{"value":"a"}`, http.StatusOK)
+		s.publishWithToken(1, "", 0, `{"value":"b"}`, http.StatusConflict)
+		s.publishWithToken(1, "", 1, `{"value":"b"}`, http.StatusOK)
+		if lastSequence() == 0 {
+			t.Error("the batch has no checksum after the upgrade")
+		}
+		s.take(1, "max=10&wait=1s", 2)
 	})
 }
 

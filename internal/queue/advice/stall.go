@@ -65,7 +65,7 @@ type period struct {
 	seconds float64
 	// These cover the partitions that had ready jobs and an idle worker.
 	ready, allowed, delivered int64
-	cause                     string
+	cause, remedy             string
 
 	atRest   bool    // jobs were ready, and no worker had or got one
 	backlog  bool    // some partition had ready jobs
@@ -127,7 +127,9 @@ func (d *stallDetector) measure(q *QueueReading, s *Sample, now time.Time) perio
 		p.ready += f.Ready
 		p.allowed += f.Allowed
 		p.delivered += f.Delivered
-		p.cause = cmp.Or(p.cause, f.Cause)
+		if p.cause == "" {
+			p.cause, p.remedy = f.Cause, f.Remedy
+		}
 	}
 	p.atRest = p.backlog && !p.idle && s.Locked+s.Ended == 0
 	// The slow takes of many busy workers add up too, but they are short, and a small part of their time.
@@ -143,7 +145,7 @@ func (d *stallDetector) measure(q *QueueReading, s *Sample, now time.Time) perio
 		p.allowed = min(p.allowed, int64(math.Ceil(s.Limits.PerSecond*p.seconds)))
 	}
 	if p.cause == "" && takes.MemorySeconds >= p.seconds/4 {
-		p.cause = queuewire.MemoryCause + "; " + queuewire.MemoryRemedy
+		p.cause, p.remedy = queuewire.MemoryCause, queuewire.MemoryRemedy
 	}
 	return p
 }
@@ -194,7 +196,7 @@ func (d *stallDetector) judge(topic string, p *period, now time.Time) {
 	}
 	d.stall = &queuewire.Stall{Topic: topic, Since: d.since, Reason: p.describe(), Remedy: unknownCauseRemedy}
 	if p.cause != "" {
-		d.stall.Cause, d.stall.Remedy, _ = strings.Cut(p.cause, "; ")
+		d.stall.Cause, d.stall.Remedy = p.cause, p.remedy
 	}
 }
 

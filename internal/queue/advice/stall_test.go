@@ -116,9 +116,11 @@ func TestOldWaitsAreNoStall(t *testing.T) {
 
 func TestStallOutlastsAMissingReport(t *testing.T) {
 	r := newStallRig()
-	r.flows[0].Cause = "the limiter is silent; look at it"
+	const cause = "the ids cannot be read: no leader; try again" // an error's text may have any punctuation
+	r.flows[0].Cause = cause
+	r.flows[0].Remedy = "look at it"
 	first := r.run(time.Minute).Stalls[0]
-	if first.Cause != "the limiter is silent" || first.Remedy != "look at it" {
+	if first.Cause != cause || first.Remedy != "look at it" {
 		t.Errorf("%+v", first)
 	}
 	for _, missing := range []string{"node 2 is slow", "", "", ""} {

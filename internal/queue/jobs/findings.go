@@ -18,10 +18,11 @@ import (
 // for its kind: a command, or a button.
 type Finding struct {
 	Kind Kind
+	// What describes the problem. A message from a broker is kept whole, including any advice in it.
 	What string
 	// Grave is true if jobs are failing, or cannot be delivered although workers want them.
 	Grave bool
-	// Told is a remedy supplied by a partition's leader or by the adviser.
+	// Told is a remedy supplied by the adviser.
 	Told string
 }
 
@@ -95,12 +96,6 @@ const onMirror = "its topic is a mirror, so it delivers nothing until the topic 
 
 var withoutTopic = Finding{Kind: WithoutTopic, What: "its topic was deleted"}
 
-// parseFinding converts a broker's message to a Finding. The text after the first semicolon is the remedy.
-func parseFinding(kind Kind, text string) Finding {
-	what, remedy, _ := strings.Cut(text, "; ")
-	return Finding{Kind: kind, What: what, Told: remedy}
-}
-
 // CompareFindings sorts grave findings first. Jobs waiting for workers rank above dead jobs, because a backlog keeps
 // growing, whereas an occasional dead job is normal.
 func CompareFindings(x, y Finding) int { return cmp.Compare(x.rank(), y.rank()) }
@@ -167,10 +162,6 @@ func (s *QueueState) add(kind Kind, format string, args ...any) {
 	s.Findings = append(s.Findings, Finding{Kind: kind, What: fmt.Sprintf(format, args...)})
 }
 
-func (s *QueueState) addParsed(kind Kind, text string) {
-	s.Findings = append(s.Findings, parseFinding(kind, text))
-}
-
 // collectFindings adds a Finding for everything that holds up the queue's jobs.
 func (s *QueueState) collectFindings(now time.Time) {
 	if s.Paused {
@@ -234,7 +225,7 @@ var jobsDying = Finding{Kind: JobsDying, Grave: true, What: fmt.Sprintf("jobs ha
 func (s *QueueState) examineWorkers(now time.Time) {
 	switch {
 	case s.pushWaits():
-		s.addParsed(NotPushed, s.Push.Problem)
+		s.add(NotPushed, "%s", s.Push.Problem)
 	case s.Push != nil && s.Push.Idle && count(s.Locked) > count(s.CutOff):
 		s.add(NotPushed, "%s locked by earlier requests, for example from before a restart; if those requests were cut off, their slots are free within about %s",
 			units.Plural(count(s.Locked)-count(s.CutOff), "job"), share.CutOffAfter)
@@ -282,7 +273,7 @@ func (s *QueueState) examineJoining() {
 	joined := s.AllConfigs.Value(setting.Spare) == "false" && s.AllConfigs.Value(setting.InvalidDelays) != "reject"
 	begun := slices.ContainsFunc(s.Partitions, func(p QueuePartition) bool { return p.Start > 0 })
 	if lost := setting.LostBeforeCreation(s.AllConfigs.Value, s.Key().Args()); joined && begun && lost != "" {
-		s.addParsed(JoinedEarly, lost) // creating the queue reports the same note
+		s.add(JoinedEarly, "%s", lost) // creating the queue reports the same note
 	}
 }
 
@@ -301,14 +292,14 @@ func (s *QueueState) examineWaiting() {
 		s.add(Limited, "its limits (%s) hold back %s, which more workers would not speed up", s.limits(), units.Plural(*s.Limited, "ready job"))
 	}
 	if count(s.Unread) > 0 {
-		s.addParsed(StillReading, fmt.Sprintf("the brokers are still reading %s; unread records count as ready, although some may be delayed or blocked", units.Plural(*s.Unread, "record")))
+		s.add(StillReading, "the brokers are still reading %s; unread records count as ready, although some may be delayed or blocked", units.Plural(*s.Unread, "record"))
 	}
 	for _, p := range s.Partitions {
 		if p.Note != "" {
-			s.addParsed(Unavailable, p.NotCounted())
+			s.add(Unavailable, "%s", p.NotCounted())
 		}
 		if p.Warning != "" {
-			s.addParsed(Warning, fmt.Sprintf("partition %d: %s", p.Partition, p.Warning))
+			s.add(Warning, "partition %d: %s", p.Partition, p.Warning)
 		}
 	}
 }

@@ -35,6 +35,22 @@ func TestStallInLists(t *testing.T) {
 	}
 }
 
+// A warning may quote an error, so its punctuation does not show where a remedy begins.
+func TestWarningsAreKeptWhole(t *testing.T) {
+	const warning = "results cannot be stored: 1 of 3 replicas are in sync; 2 are needed"
+	s, err := StateOf(&queuewire.Described{
+		Queue:      Queue{Topic: "emails", Group: "emails"},
+		Partitions: []queuewire.Partition{{View: queuewire.Encode(queuewire.View{Warning: warning})}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	troubles := Summarize(t.Context(), onlyClock{}, []QueueState{*s}, nil)[0].Troubles
+	if len(troubles) != 1 || troubles[0].What != warning || troubles[0].Told != "" {
+		t.Errorf("the troubles are %+v", troubles)
+	}
+}
+
 type onlyClock struct{ Cluster }
 
 func (onlyClock) Now() time.Time { return time.Now() }

@@ -132,9 +132,7 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 		add(LockLimit, false, "its workers have reached the limit on locked jobs")
 	}
 	if i := slices.IndexFunc(s.Partitions, func(p QueuePartition) bool { return p.Warning != "" }); i >= 0 {
-		warning := parseFinding(Warning, s.Partitions[i].Warning)
-		warning.Grave = count(s.Dying) > 0
-		s.Troubles = append(s.Troubles, warning)
+		add(Warning, count(s.Dying) > 0, "%s", s.Partitions[i].Warning)
 	}
 	slices.SortStableFunc(s.Troubles, CompareFindings)
 }

@@ -21,8 +21,9 @@ type Flow struct {
 	FetchSeconds float64 `json:",omitzero"`
 	// FailedTakes counts the takes and fetches that have ended with an error. Their workers are idle, but do not wait.
 	FailedTakes int64 `json:",omitzero"`
-	// Cause describes what is blocking delivery, if the partition knows.
-	Cause string `json:",omitzero"`
+	// Cause describes what is blocking delivery, if the partition knows. Remedy says what to do about it, and may be
+	// empty. Nodes before 0.9 send both in Cause.
+	Cause, Remedy string `json:",omitzero"`
 }
 
 // StartableKeys counts the keys that have a ready record and are neither held nor at their limit, in a group with

@@ -1,7 +1,6 @@
 package sharehub
 
 import (
-	"strings"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/queue/limiter"
@@ -62,7 +61,7 @@ func (p *Partition) takeFlow(ready, unread int64) share.Flow {
 	for e := p.mu.line.Front(); e != nil; e = e.Next() {
 		m.addWait(now, e.Value.(*Wait))
 	}
-	cause := p.obstacle()
+	cause, remedy := p.obstacle()
 	if cause == "" {
 		ready -= unread // these may turn out to be delayed, blocked or duplicates
 	}
@@ -85,6 +84,7 @@ func (p *Partition) takeFlow(ready, unread int64) share.Flow {
 		FetchSeconds: m.fetchWait.Seconds(),
 		FailedTakes:  m.failedTakes,
 		Cause:        cause,
+		Remedy:       remedy,
 	}
 	*m = flowMeter{began: now, ready: ready, startable: startable}
 	return flow
@@ -97,23 +97,23 @@ func (p *Partition) startableKeys() int64 {
 	return p.mu.share.StartableKeys(maxKeysCounted, func(key uint64) bool { return full(l.keys[key], l.limits.Key) })
 }
 
-// obstacle returns the known reason why the partition cannot deliver its ready records, or "". A
-// remedy follows the first semicolon. The caller holds mu.
-func (p *Partition) obstacle() string {
+// obstacle returns the known reason why the partition cannot deliver its ready records, or "", and a
+// remedy if there is one. The caller holds mu.
+func (p *Partition) obstacle() (cause, remedy string) {
 	switch {
 	case p.mu.flow.failure != nil:
 		_, text := protocol.ErrorOf(p.mu.flow.failure)
-		return "the next jobs cannot be read: " + strings.ReplaceAll(text, ";", ",") + "; check the log and the disk of the partition's leader"
+		return "the next jobs cannot be read: " + text, "check the log and the disk of the partition's leader"
 	case p.mu.claims.failure != "" && p.unclaimed():
-		return "the ids of new jobs cannot be read: " + p.mu.claims.failure
+		return "the ids of new jobs cannot be read: " + p.mu.claims.failure, ""
 	case p.limiterSilent():
-		return "its limits cannot be checked, because __share_group_limits accepts no writes; check the nodes with: fanfold cluster status"
+		return "its limits cannot be checked, because __share_group_limits accepts no writes", "check the nodes with: fanfold cluster status"
 	case p.mu.resultsFailure != "":
-		return "its results cannot be stored"
+		return "its results cannot be stored", ""
 	case p.mu.writing && time.Since(p.mu.gathering.began) > limiterSlow:
-		return "its state cannot be stored, because __share_group_state accepts no writes; check the nodes with: fanfold cluster status"
+		return "its state cannot be stored, because __share_group_state accepts no writes", "check the nodes with: fanfold cluster status"
 	case p.downloading():
-		return "the next jobs are being downloaded from tiered storage; check the object store"
+		return "the next jobs are being downloaded from tiered storage", "check the object store"
 	}
-	return ""
+	return "", ""
 }

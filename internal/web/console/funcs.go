@@ -8,6 +8,7 @@ import (
 	"html/template"
 	"math"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,7 @@ func (c *Console) funcs() template.FuncMap {
 		"asset":    func(name string) string { return c.cfg.Prefix + assets.Path(name) },
 		"id":       elementID,
 		"remedy":   remedy,
+		"commands": markCommands,
 		"short":    func(text string, length int) string { return payload.Line([]byte(text), length) },
 		"positive": func(n *int64) bool { return n != nil && *n > 0 },
 		"larger":   func(n *int64, other int64) int64 { return max(*cmp.Or(n, &other), other) },
@@ -81,6 +83,19 @@ func remedy(text string) (html template.HTML) {
 		}
 	}
 	return html
+}
+
+// commandInText finds a command, which follows a colon and lasts to the end of its clause.
+var commandInText = regexp.MustCompile(`: (fanfold [^;]*[^;.])`)
+
+// markCommands sets apart the commands in a broker's message, and changes nothing else.
+func markCommands(text string) (html template.HTML) {
+	done := 0
+	for _, at := range commandInText.FindAllStringSubmatchIndex(text, -1) {
+		html += markup("%s<code>%s</code>", text[done:at[2]], text[at[2]:at[3]])
+		done = at[3]
+	}
+	return html + markup("%s", text[done:])
 }
 
 // loadedPart is an element that the script fills after the page is shown.

@@ -8,11 +8,9 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
-
-// lastJobs is about how many outcomes a queue remembers, however old they are.
-const lastJobs = 200
 
 // attempts counts the attempts that ended in the period up to a time.
 type attempts struct {
@@ -55,13 +53,13 @@ func (f *failures) add(s *Sample, earlier attempts) {
 	f.retrying = min(f.retrying, float64(s.Retrying))
 	failed = min(failed, float64(s.Retrying)-f.retrying)
 	if f.succeeded+succeeded == 0 { // nothing has ever succeeded, or older nodes do not tell
-		f.retrying = min(float64(s.Retrying), lastJobs)
+		f.retrying = min(float64(s.Retrying), share.NewestJobs)
 		return
 	}
 	if succeeded+failed == 0 {
 		return
 	}
-	kept := min(1, max(0, lastJobs-succeeded-failed)/max(1, f.succeeded+f.retrying))
+	kept := min(1, max(0, share.NewestJobs-succeeded-failed)/max(1, f.succeeded+f.retrying))
 	f.succeeded = f.succeeded*kept + succeeded
 	f.retrying = f.retrying*kept + failed
 }

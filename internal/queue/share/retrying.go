@@ -61,6 +61,9 @@ func (r *run) latestError() (text, detail string) {
 	return text, detail
 }
 
+// NewestJobs is about how many of a queue's last jobs decide whether it is failing, in all partitions together.
+const NewestJobs = 200
+
 // Newest returns the outcomes of the last records that have been delivered: how many of up to n are finished, and how
 // many wait for a retry. Unlike the counters, this follows from the stored state, so it outlasts a restart.
 func (p *Partition) Newest(n int64) (finished, retrying int64) {

@@ -40,21 +40,20 @@ func (p *Partition) startResults() {
 	if len(endings) == 0 {
 		return
 	}
+	// A ticker loop would need a second goroutine for each batch of acks.
+	var slow *time.Timer // nil once the endings are stored; mu guards it
+	slow = time.AfterFunc(resultPatience, func() {
+		p.withShare(func(s *share.Partition) {
+			if slow == nil {
+				return
+			}
+			slow.Reset(resultPatience)
+			s.ExtendLocks(resultPatience) // for the jobs whose acks wait behind these
+			p.answer(s.DismissResultWaiters(), errResultPending)
+		})
+	})
 	p.hub.wg.Go(func() {
 		stackgrow.Grow()
-		var slow *time.Timer
-		p.mu.Lock() // so that the timer's function sees slow
-		slow = time.AfterFunc(resultPatience, func() {
-			p.withShare(func(s *share.Partition) {
-				if slow == nil {
-					return
-				}
-				slow.Reset(resultPatience)
-				s.ExtendLocks(resultPatience) // for the jobs whose acks wait behind these
-				p.answer(s.DismissResultWaiters(), errResultPending)
-			})
-		})
-		p.mu.Unlock()
 		if !p.storeResults(p.resultRecords(endings)) {
 			return
 		}

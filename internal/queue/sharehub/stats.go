@@ -51,9 +51,6 @@ type Stats struct {
 	Spared map[int32]Spared
 }
 
-// newestJobs is about how many jobs of a queue Stats.Newest covers in all partitions together.
-const newestJobs = 200
-
 // leasingFor is how long a take shows that there is a worker. It is longer than a long poll.
 const leasingFor = 45 * time.Second
 
@@ -182,9 +179,9 @@ func (p *Partition) collectCounters() {
 
 // stats returns the partition's counts and start offset, and adds what workers hold to s.
 func (p *Partition) stats(s *Stats) (c queuewire.Counts, start int64, ok bool) {
-	newest := int64(newestJobs)
+	newest := int64(share.NewestJobs)
 	if p.hub.cfg.Partitions != nil {
-		newest = 1 + newestJobs/int64(max(1, p.hub.cfg.Partitions(p.key.Topic)))
+		newest = 1 + share.NewestJobs/int64(max(1, p.hub.cfg.Partitions(p.key.Topic)))
 	}
 	p.mu.Lock()
 	defer p.unlock()

@@ -116,7 +116,7 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, file s
 	if err != nil {
 		return usagef("%v", err)
 	}
-	if err := refuseMisspelt(effective.DataDir); err != nil {
+	if err := s.refuseMisspelt(effective.DataDir); err != nil {
 		return err
 	}
 	slog.SetDefault(logger)

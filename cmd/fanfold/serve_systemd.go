@@ -4,7 +4,6 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -31,13 +30,8 @@ func withoutRestart(err error) error {
 
 // refuseMisspelt fails a service's first start if a variable only looks like a setting. Nobody sees the warning there,
 // and a node without its seeds would form a cluster of its own. A node that has data starts, as it always did.
-func refuseMisspelt(dataDir string) error {
-	if !underSystemd() || exists(dataDir, "fanfold.json") {
-		return nil
-	}
-	var warnings strings.Builder
-	warnMisspelt(&warnings, os.Environ())
-	if warnings.Len() > 0 {
+func (s settings) refuseMisspelt(dataDir string) error {
+	if s.misspelt && underSystemd() && !exists(dataDir, "fanfold.json") {
 		return usagef("a new node does not start while variables of its environment are ignored; correct or remove those named above")
 	}
 	return nil

@@ -26,6 +26,8 @@ const envPrefix = "FANFOLD_"
 type settings struct {
 	static map[string]string // by config name, in the config's own unit
 	origin map[string]string // flag, environment variable or file
+
+	misspelt bool // see layers
 }
 
 // settingsFlags are the flags of the verbs that start or show a node.
@@ -117,7 +119,7 @@ func (f *settingsFlags) load(cmd *cobra.Command) (settings, error) {
 	if err != nil {
 		return settings{}, err
 	}
-	s := settings{static: map[string]string{}, origin: l.origin}
+	s := settings{static: map[string]string{}, origin: l.origin, misspelt: l.misspelt}
 	var problems []error
 	var ignored []string
 	listenersKnown := true

@@ -24,6 +24,8 @@ type layers struct {
 	values *viper.Viper
 	origin map[string]string // of the settings that are not at their default
 
+	misspelt bool // the environment has variables that only look like settings
+
 	file       string            // the origin of the file's settings
 	otherTyped map[string]string // those of its values that are another text as a number of YAML or TOML
 }
@@ -45,7 +47,7 @@ func (f *settingsFlags) layers(cmd *cobra.Command) (*layers, error) {
 			return nil, err
 		}
 	}
-	warnMisspelt(cmd.ErrOrStderr(), os.Environ())
+	l.misspelt = warnMisspelt(cmd.ErrOrStderr(), os.Environ())
 	if err := l.addEnvironment(known); err != nil {
 		return nil, err
 	}
@@ -137,7 +139,7 @@ func variableOf(setting string) string {
 
 // warnMisspelt warns of variables that look like settings and are none. Others with this prefix may
 // belong to somebody else: Kubernetes makes some for a service with that name.
-func warnMisspelt(w io.Writer, environment []string) {
+func warnMisspelt(w io.Writer, environment []string) (warned bool) {
 	for _, pair := range environment {
 		variable, value, _ := strings.Cut(pair, "=")
 		name, ours := strings.CutPrefix(variable, envPrefix)
@@ -158,8 +160,12 @@ func warnMisspelt(w io.Writer, environment []string) {
 			fmt.Fprintf(w, "fanfold: the environment's %s is ignored: %s\n", variable, advice)
 		case strings.HasPrefix(variable, listenerVariable):
 			fmt.Fprintf(w, "fanfold: the environment's %s is ignored: listeners have no such setting\n", variable)
+		default:
+			continue
 		}
+		warned = true
 	}
+	return warned
 }
 
 // addFlags adds --set, and the named flags, which win over it.

@@ -37,6 +37,24 @@ class ClientTest(FakeNodes):
         self.assertEqual(tokens, [None, f"{name}.0", f"{name}.0", f"{name}.0", f"{name}.1"])
         self.assertEqual(["repeat" in call for call in self.calls], [False, False, True, True, False])
 
+    def test_a_late_publish_is_copied_whole_with_a_token_and_otherwise_only_with_an_id(self):
+        for level, want in ((14, ["a"]), (15, ["a", "b"])):
+            copied = threading.Event()
+
+            def answer(call, level=level, copied=copied):
+                if "repeat" in call:
+                    copied.set()
+                elif len(call["messages"]) > 1:
+                    copied.wait(LIMIT)
+                return {"results": OK["results"] * len(call["messages"]), "level": level}
+
+            queue = self.fake(answer)
+            queue.publish("q", "first")
+            queue.publish_batch("q", [Message("a", id="a"), Message("b")])
+            original, copy = self.calls[1:3]
+            self.assertEqual([message["value"] for message in copy["messages"]], want)
+            self.assertEqual(copy["headers"].get("Fanfold-Retry-Token"), original["headers"].get("Fanfold-Retry-Token"))
+
     def test_a_batch_that_no_try_can_store_is_split(self):
         refusal = {"error": problem(413, "too_large")}
         stored = {**OK, "level": 15}

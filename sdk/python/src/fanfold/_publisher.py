@@ -10,9 +10,9 @@ from ._background import spawn
 from ._clock import monotonic
 from ._message import Encoded
 from ._requests import Request, race
-from ._tokens import TOKEN_LEVEL, Token
+from ._tokens import TOKEN_LEVEL, Tokens
 from ._transport import LAST_RESPONSE, Transport, backoff
-from ._wire import MAX_BATCH, FanfoldError, Json, broker_too_old, duration, error_of, errors_of
+from ._wire import MAX_BATCH, FanfoldError, Json, broker_too_old, duration, errors_of
 
 MAX_BYTES = 1_000_000  # of a request with several messages; nginx accepts 1 MiB by default
 MAX_REQUESTS = 64  # enough for all the requests that a frozen node can hold until they time out
@@ -59,8 +59,68 @@ class Pending:
         self.request: Request | None = None  # its open request
         self.doubt: FanfoldError | None = None  # why an earlier attempt may have stored it
         self.alone = False  # it shared a request that was refused as a whole
-        self.token: Token | None = None  # of its request, which is repeated as a whole while it is in doubt
+        self.held = False  # its batch repeats it, so it joins no other batch
         self.stored = False
+
+
+class RetryById:
+    """Repeats only the messages with an id, which the queues deduplicate. It is for brokers without retry tokens.
+
+    A message in doubt returns to the outbox, and shares its next request with any others that are in doubt.
+    """
+
+    headers: dict[str, str] | None = None
+    holds_batch = False
+
+    def can_repeat(self, message: Pending) -> bool:
+        return message.has_id
+
+    def to_copy(self, batch: list[Pending], awaited: set[Pending]) -> list[Pending]:
+        """A copy must not overtake an earlier message that has the same key and no id."""
+        messages = []
+        blocked = set()
+        for message in batch:
+            if not message.has_id and message.key != NO_KEY:
+                blocked.add(message.key)
+            if message.has_id and message.key not in blocked and message in awaited:
+                messages.append(message)
+        return messages
+
+    def refused(self, message: Pending, error: FanfoldError, whole_request: bool) -> bool:
+        """Returns whether the refusal may be due to another message, so that this one can be tried alone."""
+        return whole_request
+
+    def end(self) -> None:
+        pass
+
+
+class RetryByToken:
+    """Repeats a batch with its retry token. The broker compares whole batches, so messages in doubt stay together."""
+
+    holds_batch = True
+
+    def __init__(self, tokens: Tokens) -> None:
+        self._tokens = tokens
+        self._token = tokens.take()
+        self.headers = self._token.header()
+
+    def can_repeat(self, message: Pending) -> bool:
+        return True
+
+    def to_copy(self, batch: list[Pending], awaited: set[Pending]) -> list[Pending]:
+        return [message for message in batch if not message.stored] if awaited else []
+
+    def refused(self, message: Pending, error: FanfoldError, whole_request: bool) -> bool:
+        """The messages of a partition are refused together, and may part only once they are certainly not stored."""
+        if error.code in OF_CONTENT and not whole_request:
+            message.doubt = None  # the broker has refused the earlier tries for the same reason
+        return not message.doubt
+
+    def end(self) -> None:
+        self._tokens.release(self._token)
+
+
+Retry = RetryById | RetryByToken
 
 
 def _outcome(response: Json | FanfoldError, count: int) -> list[Json] | FanfoldError:
@@ -77,9 +137,7 @@ class Outbox:
 
     There is one request at a time, so they keep their order, and those that come meanwhile share the next one.
     A late request holds up only the later messages with one of its keys.
-
-    A request whose outcome is uncertain is repeated with its retry token. Older brokers have no tokens, so there
-    only the messages with an id are repeated.
+    Each batch has a Retry, which decides what may be repeated while the outcome is uncertain.
     """
 
     def __init__(self, transport: Transport, topic: str) -> None:
@@ -119,35 +177,31 @@ class Outbox:
                 self._requests += 1
                 # The first attempt must be known to honour the token, so an earlier response decides.
                 has_token = self._transport.feature_level >= TOKEN_LEVEL and not batch[0].doubt
-                token = self._transport.tokens.take() if has_token else None
-                for message in batch:
-                    message.token = token
-                request = self._start(batch, repeat=bool(batch[0].doubt))
+                retry = RetryByToken(self._transport.tokens) if has_token else RetryById()
+                request = self._start(batch, retry, repeat=bool(batch[0].doubt))
                 for message in batch:
                     message.request = request
                     self._busy[message.key] = request
                 proceed = asyncio.Event()
-                spawn(self._follow(batch, request, proceed))
+                spawn(self._follow(batch, retry, request, proceed))
                 if batch[0].key not in self._failing:
                     await proceed.wait()
             else:
                 self._changed.clear()
                 await self._changed.wait()
 
-    async def _follow(self, batch: list[Pending], request: Request, proceed: asyncio.Event) -> None:
+    async def _follow(self, batch: list[Pending], retry: Retry, request: Request, proceed: asyncio.Event) -> None:
         """Sets `proceed` when the request has ended or is late."""
         keys = {message.key for message in batch}
-        token = batch[0].token
         if not await request.in_time():
             self._release({NO_KEY}, request)
             proceed.set()
-            copies = spawn(self._send_copies(batch, request))
+            copies = spawn(self._send_copies(batch, retry, request))
             await request.response()
             copies.cancel()
-        self._record(batch, _outcome(request.result.result(), len(batch)))
-        if token:
-            await self._repeat(batch, token, request, proceed)
-            self._transport.tokens.release(token)
+        self._record(batch, retry, _outcome(request.result.result(), len(batch)))
+        await self._repeat(batch, retry, request, proceed)
+        retry.end()
         if keys & self._failing:
             self._failures += 1
             await backoff(self._failures)
@@ -158,19 +212,20 @@ class Outbox:
         self._release(keys, request)
         proceed.set()
 
-    async def _repeat(self, batch: list[Pending], token: Token, original: Request, proceed: asyncio.Event) -> None:
-        """Repeats all messages that are in doubt, even if their callers have left, because the broker counts them."""
+    async def _repeat(self, batch: list[Pending], retry: Retry, original: Request, proceed: asyncio.Event) -> None:
+        """Repeats all held messages, even if some of their callers have left, because the broker compares them."""
         failures = 0
+        held = batch
         while True:
-            doubtful = [message for message in batch if message.token is token]
-            waiting = {message.key for message in doubtful if message in self.pending}
+            held = [message for message in held if message.held]
+            waiting = {message.key for message in held if message in self.pending}
             if not waiting:
                 return
             self._release({message.key for message in batch} - waiting | {NO_KEY}, original)
             proceed.set()
             await backoff(failures)
             failures += 1
-            self._record(doubtful, _outcome(await race(partial(self._start, doubtful, repeat=True)), len(doubtful)))
+            self._record(held, retry, _outcome(await race(partial(self._start, held, retry, repeat=True)), len(held)))
 
     def _release(self, keys: set[str], request: Request) -> None:
         for key in keys:
@@ -178,11 +233,11 @@ class Outbox:
                 del self._busy[key]
         self._changed.set()
 
-    async def _send_copies(self, batch: list[Pending], original: Request) -> None:
+    async def _send_copies(self, batch: list[Pending], retry: Retry, original: Request) -> None:
         """Repeats the messages of a late request, if that is safe. Only the original can make a message fail."""
         failures = 0
-        while messages := self._repeatable(batch):
-            errors = await self._send_copy(messages)
+        while messages := retry.to_copy(batch, {m for m in batch if m in self.pending and not m.overdue}):
+            errors = await self._send_copy(messages, retry)
             waiting = {message.key for message in batch if message in self.pending}
             self._release({message.key for message in batch} - waiting, original)
             if not waiting:
@@ -192,28 +247,14 @@ class Outbox:
             await backoff(failures)
             failures += 1
 
-    def _repeatable(self, batch: list[Pending]) -> list[Pending]:
-        """A copy must not overtake an earlier message that has the same key and no id."""
-        if batch[0].token:
-            is_awaited = any(message in self.pending and not message.overdue for message in batch)
-            return [message for message in batch if is_awaited and not message.stored]
-        messages = []
-        blocked = set()
-        for message in batch:
-            if not message.has_id and message.key != NO_KEY:
-                blocked.add(message.key)
-            if message.has_id and message.key not in blocked and message in self.pending and not message.overdue:
-                messages.append(message)
-        return messages
-
-    async def _send_copy(self, messages: list[Pending]) -> list[FanfoldError]:
+    async def _send_copy(self, messages: list[Pending], retry: Retry) -> list[FanfoldError]:
         """Finishes the messages that the copy stores, and returns the errors of the others."""
         copies = 0
 
         def start() -> Request:
             nonlocal copies
             copies += 1
-            return self._start(messages, repeat=True)
+            return self._start(messages, retry, repeat=True)
 
         earlier_doubts = [message.doubt for message in messages]
         for message in messages:
@@ -222,7 +263,7 @@ class Outbox:
         errors = [outcome] * len(messages) if isinstance(outcome, FanfoldError) else errors_of(outcome)
         for i, (message, error) in enumerate(zip(messages, errors, strict=True)):
             if not error and isinstance(outcome, list):
-                self._answered(message, outcome[i])
+                self._stored(message, outcome[i])
             elif error and (error.code == "conflict" or (copies == 1 and error.code != "uncertain")):
                 message.doubt = earlier_doubts[i]  # no copy is stored; a conflict means that repeats are refused
         return [error for error in errors if error]
@@ -231,7 +272,7 @@ class Outbox:
         batch: list[Pending] = []
         size = 0
         for message in self.pending:
-            if message.request or message.token or message.key in self._busy:
+            if message.request or message.held or message.key in self._busy:
                 continue
             if batch and (batch[0].key in self._failing) != (message.key in self._failing):
                 continue
@@ -242,41 +283,29 @@ class Outbox:
             batch.append(message)
         return batch
 
-    def _start(self, batch: list[Pending], repeat: bool) -> Request:
+    def _start(self, batch: list[Pending], retry: Retry, repeat: bool) -> Request:
         # Without a token, the broker refuses a repeat unless all queues of the topic would still find the duplicate.
         query = f"?repeat={duration('repeat', monotonic() - batch[0].since)}" if repeat else ""
         body = '{"messages":[' + ",".join(message.json for message in batch) + "]}"
-        headers = batch[0].token.header() if batch[0].token else None
-        return self._transport.start("POST", self._path + query, body, headers=headers, repeatable=repeat)
+        return self._transport.start("POST", self._path + query, body, headers=retry.headers, repeatable=repeat)
 
-    def _record(self, batch: list[Pending], outcome: list[Json] | FanfoldError) -> None:
+    def _record(self, batch: list[Pending], retry: Retry, outcome: list[Json] | FanfoldError) -> None:
         self._failing.difference_update(message.key for message in batch)
-        for i, message in enumerate(batch):
+        errors = [outcome] * len(batch) if isinstance(outcome, FanfoldError) else errors_of(outcome)
+        for i, (message, error) in enumerate(zip(batch, errors, strict=True)):
             message.request = None
-            error = outcome if isinstance(outcome, FanfoldError) else errors_of([outcome[i]])[0]
-            if error and error.code == "uncertain":
-                message.doubt = error
-            elif error and message.token and error.code in OF_CONTENT and isinstance(outcome, list):
-                message.doubt = None  # the broker has refused the earlier tries for the same reason
-            # With a token, a partition's messages are refused together, and must stay together while in doubt.
-            is_shared = len(batch) > 1 and (not message.doubt if message.token else isinstance(outcome, FanfoldError))
-            if message not in self.pending:
-                message.stored |= not error
-            elif error and is_shared and not message.overdue and error.code in OF_ONE_MESSAGE:
-                message.alone = True
-            elif isinstance(outcome, FanfoldError):
-                self._failed(message, outcome)
-            else:
-                self._answered(message, outcome[i])
-            if message.stored or not message.doubt:
-                message.token = None
+            if error:
+                self._refused(message, retry, error, isinstance(outcome, FanfoldError), shared=len(batch) > 1)
+            elif message not in self.pending:
+                message.stored = True
+            elif isinstance(outcome, list):
+                self._stored(message, outcome[i])
+            message.held = retry.holds_batch and bool(message.doubt) and not message.stored
 
-    def _answered(self, message: Pending, result: Json) -> None:
+    def _stored(self, message: Pending, result: Json) -> None:
         if "warning" in result:
             self._transport.warn_seldom(f"publish to {self._topic}: {result['warning']}")
-        if "error" in result:
-            self._failed(message, error_of(result["error"]))
-        elif "job" not in result:
+        if "job" not in result:
             text = f"publish to {self._topic}: the job may be stored, but {broker_too_old()}"
             self._finish(message, FanfoldError("uncertain", text))
         else:
@@ -285,10 +314,18 @@ class Outbox:
             ref = f"{result['job']}:{result['identity']}" if result.get("identity") else result["job"]
             self._finish(message, Published(result["job"], None if duplicate and message.doubt else duplicate, ref))
 
-    def _failed(self, message: Pending, error: FanfoldError) -> None:
+    def _refused(self, message: Pending, retry: Retry, error: FanfoldError, whole_request: bool, shared: bool) -> None:
+        if error.code == "uncertain":
+            message.doubt = error
+        may_part = retry.refused(message, error, whole_request)
+        if message not in self.pending:
+            return
+        if shared and may_part and not message.overdue and error.code in OF_ONE_MESSAGE:
+            message.alone = True
+            return
         if error.temporary:
             self._failing.add(message.key)
-        if not error.temporary or message.overdue or (message.doubt and not (message.has_id or message.token)):
+        if not error.temporary or message.overdue or (message.doubt and not retry.can_repeat(message)):
             self._give_up(message, error)
             return
         self._last_error = error

@@ -81,11 +81,22 @@ func TestMirrorReportsAQueueThatAnOldTargetWouldRefuse(t *testing.T) {
 // The source is down during the promotion, so the pause must come from the stored export.
 func TestFailoverKeepsAPausedScheduleWithTheLastRelease(t *testing.T) {
 	longtest.FromCI(t, "it builds the last release")
+	checkPausedScheduleFailsOver(t, proctest.LastRelease)
+}
+
+// Release 0.7 recognises a pause by the text of a comment, and refuses comments that have a kind.
+func TestFailoverKeepsAPausedScheduleWithoutCommentKinds(t *testing.T) {
+	longtest.FromCI(t, "it builds an old release")
+	checkPausedScheduleFailsOver(t, proctest.ResultsRelease)
+}
+
+// checkPausedScheduleFailsOver gives a release each role of a failover in turn.
+func checkPausedScheduleFailsOver(t *testing.T, release string) {
 	for _, older := range []string{"source", "target", "promoting command"} {
 		t.Run(older, func(t *testing.T) {
 			t.Parallel()
 			roles := map[string]*server{"source": newServer(t), "target": newServer(t), "promoting command": newServer(t)}
-			roles[older] = newServerOf(t, proctest.LastRelease)
+			roles[older] = newServerOf(t, release)
 			source := roles["source"]
 			target := roles["target"]
 			source.start()

@@ -24,10 +24,11 @@ func TestGoingBackWhileHeld(t *testing.T) {
 	goBackWhileHeld(t, proctest.LastRelease, proctest.LastReleaseLevel)
 }
 
-// TestGoingBackSkipsARelease does the same for a cluster that is upgraded straight from 0.5 or 0.6.
+// TestGoingBackSkipsARelease does the same for a cluster that is upgraded straight from 0.5, 0.6 or 0.7.
 func TestGoingBackSkipsARelease(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds an old release")
+	t.Run("0.7", func(t *testing.T) { goBackWhileHeld(t, proctest.ResultsRelease, proctest.ResultsReleaseLevel) })
 	t.Run("0.6", func(t *testing.T) { goBackWhileHeld(t, proctest.HistoriesRelease, proctest.HistoriesReleaseLevel) })
 	t.Run("0.5", func(t *testing.T) { goBackWhileHeld(t, proctest.MirrorsRelease, proctest.MirrorsReleaseLevel) })
 }
@@ -43,6 +44,7 @@ func TestUpgradeOfAHeldCluster(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds an old release")
 	for _, c := range []heldUpgrade{
+		{"0.7 to the last release", proctest.ResultsRelease, proctest.ResultsReleaseLevel, proctest.LastRelease, proctest.LastReleaseLevel},
 		{"0.6 to the last release", proctest.HistoriesRelease, proctest.HistoriesReleaseLevel, proctest.LastRelease, proctest.LastReleaseLevel},
 		{"0.5 to the last release", proctest.MirrorsRelease, proctest.MirrorsReleaseLevel, proctest.LastRelease, proctest.LastReleaseLevel},
 		{"0.5 to 0.6", proctest.MirrorsRelease, proctest.MirrorsReleaseLevel, proctest.HistoriesRelease, proctest.HistoriesReleaseLevel},
@@ -128,7 +130,8 @@ func (l *level10Load) awaitPendingFinalization(held, available int) {
 	wayBack := map[int]string{
 		proctest.MirrorsReleaseLevel:   "rolled back to Fanfold 0.5",
 		proctest.HistoriesReleaseLevel: "rolled back to Fanfold 0.6",
-		proctest.LastReleaseLevel:      "rolled back to Fanfold 0.7",
+		proctest.ResultsReleaseLevel:   "rolled back to Fanfold 0.7",
+		proctest.LastReleaseLevel:      "rolled back to Fanfold 0.8",
 	}[held]
 	l.require("the status shows the pending finalization", func() error {
 		r := fanfold(l.t, "", "cluster", "status", "-o", "json", "--brokers", l.fleet.addresses[0])

@@ -39,11 +39,14 @@ func TestRollingUpgrade(t *testing.T) {
 	upgradeWithQueues(t, upgrade{release: proctest.LastRelease, level: proctest.LastReleaseLevel, rolling: true})
 }
 
-// TestRollingUpgradeSkipsARelease rolls from 0.5 and from 0.6. Today's nodes still serve at their feature levels,
+// TestRollingUpgradeSkipsARelease rolls from 0.5, 0.6 and 0.7. Today's nodes still serve at their feature levels,
 // so they do not refuse to join such clusters.
 func TestRollingUpgradeSkipsARelease(t *testing.T) {
 	t.Parallel()
 	longtest.FromCI(t, "it builds an old release")
+	t.Run("0.7", func(t *testing.T) {
+		upgradeWithQueues(t, upgrade{release: proctest.ResultsRelease, level: proctest.ResultsReleaseLevel, rolling: true})
+	})
 	t.Run("0.6", func(t *testing.T) {
 		upgradeWithQueues(t, upgrade{release: proctest.HistoriesRelease, level: proctest.HistoriesReleaseLevel, rolling: true})
 	})
@@ -56,6 +59,10 @@ func TestRollingUpgradeSkipsARelease(t *testing.T) {
 // all nodes stop, and then all start with today's program. Clients keep running throughout.
 func TestUpgradeByFullRestart(t *testing.T) {
 	t.Parallel()
+	t.Run("0.7", func(t *testing.T) {
+		longtest.OnlyLong(t, "it builds an old release")
+		upgradeWithQueues(t, upgrade{release: proctest.ResultsRelease, level: proctest.ResultsReleaseLevel})
+	})
 	t.Run("0.6", func(t *testing.T) {
 		longtest.OnlyLong(t, "it builds an old release")
 		upgradeWithQueues(t, upgrade{release: proctest.HistoriesRelease, level: proctest.HistoriesReleaseLevel})

@@ -13,11 +13,17 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release, 0.7. Its programs and its data must work with today's code.
-const LastRelease = "5d26893da209"
+// LastRelease is the commit of the newest release, 0.8. Its programs and its data must work with today's code.
+const LastRelease = "f0ee81b72dcf"
 
 // LastReleaseLevel is the feature level of a cluster that runs LastRelease.
-const LastReleaseLevel = 14
+const LastReleaseLevel = 15
+
+// ResultsRelease is the commit of release 0.7, the first with job results and replacing queues.
+const ResultsRelease = "5d26893da209"
+
+// ResultsReleaseLevel is the feature level of a cluster that runs ResultsRelease.
+const ResultsReleaseLevel = 14
 
 // HistoriesRelease is the commit of release 0.6, the first with job histories and the upgrade hold.
 const HistoriesRelease = "6f1b94f2e3d9"

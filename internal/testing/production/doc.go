@@ -25,7 +25,7 @@
 // TestProduction/complete fails until a new verb, route or method is in a table.
 //
 // The rows of the command line and of the Go library also run with the programs of the last release.
-// If a row needs something newer, end its name with "(unreleased)". They also run with those of 0.5 and 0.6,
+// If a row needs something newer, end its name with "(unreleased)". They also run with those of 0.5 to 0.7,
 // except the rows whose names end with a later version, as in "(since 0.7)". In the long tier they run with those
 // of 0.3 too, which also leave out the rows whose names end with "(newer)".
 package production

@@ -21,11 +21,11 @@ var libraryRows = []row{
 	{"Subscribe (deleted queue)", toWork, all(queue, command("queue delete @ --yes")), steps{fails(library("Subscribe"), "the queue was deleted")}},
 	{"SubscribeBatch", toWork, queueWithJob, steps{library("SubscribeBatch", job), ready("@", 0)}},
 	{"SubscribeInOrder", toWork, topicWithJob, steps{library("SubscribeInOrder", job), committed(1)}},
-	{"SubscribeBatchInOrder, Lag (unreleased)", toWork, topicWithJob, steps{
+	{"SubscribeBatchInOrder, Lag (since 0.8)", toWork, topicWithJob, steps{
 		library("Lag", "Messages:1 "), library("SubscribeBatchInOrder", job), committed(1), library("Lag", "Messages:0 "),
 	}},
-	{"CreateTopic (unreleased)", "create,describe topic @", nil, steps{library("CreateTopic"), partitions("@", 2, 3)}},
-	{"Read (unreleased)", "read topic @", topicWithJob, steps{library("Read", job)}},
+	{"CreateTopic (since 0.8)", "create,describe topic @", nil, steps{library("CreateTopic"), partitions("@", 2, 3)}},
+	{"Read (since 0.8)", "read topic @", topicWithJob, steps{library("Read", job)}},
 	{"Receive, Next, Extend, Ack, Wait, Close", toWork, queueWithJob, steps{library("Ack", job), ready("@", 0)}},
 	{"GiveBack, Reject", toWork, queueWithJob, steps{library("GiveBack", job), ready("@", 1), library("Reject", job), dead(1)}},
 	{"Nack, Release", toWork, queueWithJob, steps{

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -41,6 +42,8 @@ func (c clients) lacks(r row) bool {
 		return c.release == proctest.GatewaysRelease || c.release == proctest.MirrorsRelease
 	case strings.HasSuffix(r.name, "(since 0.7)"):
 		return c.release == proctest.GatewaysRelease || c.release == proctest.MirrorsRelease || c.release == proctest.HistoriesRelease
+	case strings.HasSuffix(r.name, "(since 0.8)"):
+		return slices.Contains([]string{proctest.GatewaysRelease, proctest.MirrorsRelease, proctest.HistoriesRelease, proctest.ResultsRelease}, c.release)
 	}
 	return strings.HasSuffix(r.name, "(unreleased)") && c.release != ""
 }
@@ -77,7 +80,10 @@ func TestProduction(t *testing.T) {
 	t.Run("reverse", func(t *testing.T) { cl.run(t, reverseRows, clients{alone: true}) })
 	t.Run("cluster", func(t *testing.T) { cl.run(t, clusterRows, clients{alone: true}) })
 	t.Run("released", func(t *testing.T) {
-		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go", "results.go")
+		cl.runReleased(t, proctest.LastRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go", "results.go", "streams.go")
+	})
+	t.Run("0.7", func(t *testing.T) {
+		cl.runReleased(t, proctest.ResultsRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go", "results.go")
 	})
 	t.Run("0.6", func(t *testing.T) {
 		cl.runReleased(t, proctest.HistoriesRelease, "main.go", "jobs.go", "running.go", "warnings.go", "attempts.go", "duplicates.go")

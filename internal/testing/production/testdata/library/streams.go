@@ -8,7 +8,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 )
 
-// No release is compiled with this file.
+// Release 0.8 is compiled with this file, so it may use only what that release has.
 func init() {
 	others := newer
 	newer = func(ctx context.Context, c *client.Client, name, topic string) (bool, error) {

@@ -21,17 +21,21 @@ type storedRelease struct {
 	t       *testing.T
 	root    string
 	brokers string
+	web     string // the address of one node's HTTP API
 	hooks   *pushEndpoint
+	opened  time.Time // no node was started before this time
 
 	outboxIsBound bool // the release's relay has stored its cluster in the outbox
 	hasLevel14    bool // the sample is of release 0.7 or later
+	hasLevel15    bool // the sample is of release 0.8 or later
 }
 
 // openStoredRelease opens the data directories of such a sample, or restores its backup.
 func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
-	r := &storedRelease{t: t, hooks: newPushEndpoint(t)}
+	r := &storedRelease{t: t, hooks: newPushEndpoint(t), opened: time.Now()}
 	r.hasLevel14 = !slices.ContainsFunc([]string{tieringRelease, proctest.MirrorsRelease, proctest.HistoriesRelease},
 		func(commit string) bool { return strings.Contains(archive, commit) })
+	r.hasLevel15 = r.hasLevel14 && !strings.Contains(archive, proctest.ResultsRelease)
 	if strings.HasPrefix(filepath.Base(archive), "cluster-") {
 		r.openCluster(archive, fromBackup)
 	} else {
@@ -45,6 +49,11 @@ func openStoredRelease(t *testing.T, archive string, fromBackup bool) {
 	want(t, described, "local from offset 3 on") // so the earlier ones have come from the store
 	if fromBackup {
 		r.ask("cluster", "resume")
+	}
+	if r.hasLevel15 {
+		r.checkRetryToken()
+		r.checkDeath()
+		r.checkCommentKinds()
 	}
 	r.checkSchedule()
 	r.checkPush()
@@ -82,7 +91,7 @@ func (r *storedRelease) openNode(archive string, fromBackup bool) {
 		s.args = append(s.args, "--secure=new")
 		r.checkSecuredBackup()
 	}
-	checkStoredNode(r.t, s)
+	r.web = checkStoredNode(r.t, s)
 }
 
 func (r *storedRelease) openCluster(archive string, fromBackup bool) {
@@ -97,6 +106,8 @@ func (r *storedRelease) openCluster(archive string, fromBackup bool) {
 	} else if r.hasLevel14 {
 		checkReplacedDirectory(f)
 	}
+	r.web = unusedAddress(r.t)
+	f.node(1).args = append(f.node(1).args, "--http-listen", r.web)
 	checkStoredCluster(r.t, f)
 }
 

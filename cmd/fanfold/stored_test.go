@@ -89,9 +89,9 @@ func openStoredNode(t *testing.T, archive string) {
 	checkStoredNode(t, s)
 }
 
-// checkStoredNode starts a node on a sample, and leaves it running.
-func checkStoredNode(t *testing.T, s *server) {
-	web := unusedAddress(t)
+// checkStoredNode starts a node on a sample, and leaves it running. It returns the address of the HTTP API.
+func checkStoredNode(t *testing.T, s *server) (web string) {
+	web = unusedAddress(t)
 	s.args = append(s.args, "--http-listen", web)
 	if receipt, err := os.ReadFile(filepath.Join(s.root, "receipt.txt")); err == nil {
 		s.start()
@@ -105,6 +105,7 @@ func checkStoredNode(t *testing.T, s *server) {
 	if complaints := s.complaints(); len(complaints) > 0 {
 		t.Errorf("the broker says %q", complaints)
 	}
+	return web
 }
 
 // checkStoredDefinitions checks an access key, the attributes and tags of an SQS queue, and its

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Gives a running cluster a schedule, a queue that pushes, a tiered topic, a snoozed job, job histories, job results,
-# a replacing queue and mirrors. It also writes the dump of an outbox table and a key for backups: add-release.sh FANFOLD.
+# a recorded death, a retry token, a replacing queue and mirrors. It also writes the dump of an outbox table and a key
+# for backups: add-release.sh FANFOLD.
 # make-level-3.sh and make-cluster.sh run it in the folder of their sample.
 # FANFOLD_DATABASE must be the URL of an empty PostgreSQL database, and the ports 19595 to 19599 must be free.
 set -euo pipefail
@@ -78,6 +79,20 @@ date -u -d '+366 days' +%FT%TZ >result-kept-until.txt
 curl -fsS "$api/reports/ack" -d "{\"receipts\": [\"$receipt\"], \"results\": [{\"value\": {\"rows\": 42}}]}"
 "$fanfold" job show reports:0:0 -o json >result.txt
 
+# A recorded death. The queue has no dead letters, so only its results topic knows how the job ended.
+"$fanfold" queue create bounced --partitions 1 --keep-results 366d --max-deliveries 1 --no-dead-letters
+echo job | "$fanfold" produce bounced -q
+date -u -d '+366 days' +%FT%TZ >death-kept-until.txt
+fail_job "$api/bounced"
+await '"ending": "dead"' "$fanfold" job show bounced:0:0 -o json
+"$fanfold" job show bounced:0:0 -o json >history-bounced.txt
+
+# The state of a retry token that was used with the numbers 0 and 1.
+"$fanfold" topic create signups --partitions 1 -c retention.ms=-1
+for number in 0 1; do
+  curl -fsS http://127.0.0.1:19594/v1/topics/signups/messages -H "Fanfold-Retry-Token: token-of-the-sample.$number" -d "signup $number"
+done
+
 # A replacing queue, with a replaced job and a waiting job.
 "$fanfold" queue create reindex --partitions 1 --replace-waiting 366d
 printf 'version 1\nversion 2\n' | "$fanfold" produce reindex --key product-7 -q
@@ -95,7 +110,8 @@ serve 19595
 serve 19597
 
 # The sample is the standby of a queue with a failed and a finished job, and of a schedule. The source has itself
-# got that queue from a mirror, so the sample also stores an ancestry.
+# got that queue from a mirror, so the sample also stores an ancestry. The schedule is paused, so the stored export
+# has a comment with a kind.
 "$fanfold" queue create refunds --partitions 1 --backoff 0s --brokers "$origin"
 printf 'failed\nfinished\n' | "$fanfold" produce refunds -q --brokers "$origin"
 "$fanfold" mirror run --from "$origin" --brokers "$source" &

@@ -1,4 +1,5 @@
-# The full run of .ci/run, and its long form with new seeds, each night.
+# The full run of .ci/run, and its long form with new seeds, each night. Users may build with a newer Go than
+# go.mod names, so the build and the quick tests also run with the newest release.
 name: nightly
 
 on:
@@ -19,6 +20,16 @@ jobs:
     with:
       step: ${{ matrix.step }}
       form: full
+  newest-go:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [build, quick]
+    uses: ./.github/workflows/step.yml
+    with:
+      step: ${{ matrix.step }}
+      form: full
+      go: stable
   long:
     strategy:
       fail-fast: false

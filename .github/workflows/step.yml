@@ -10,6 +10,9 @@ on:
       form: # full or long; empty for the gate
         type: string
         default: ""
+      go: # a version as setup-go takes it
+        type: string
+        default: "1.26"
 
 permissions:
   contents: read
@@ -27,7 +30,7 @@ jobs:
       - uses: actions/setup-go@v6
         id: go
         with:
-          go-version: "1.26"
+          go-version: ${{ inputs.go }}
           check-latest: true
           cache: false # its one cache would serve only the step that ends first
       - uses: actions/cache@v5

@@ -217,6 +217,7 @@ step_test() {
   # Parts of package client take part in these simulations only with franz-go's tag synctests. With that tag,
   # most of the product is compiled again.
   go_test "$(by_form quick quick long)" -tags ci,synctests -run '^Test(Simulation|LibraryOnRunningNodes|MirroredClusters)$' ./internal/testing/simtest
+  go_test "$(by_form ci ci long)" -tags ci,synctests -run '^TestStreamKeepsOrderThroughRandomEvents$' ./client
 }
 
 # process_tests PACKAGE prints a pattern for the tests in the package's files with the tag processes.

@@ -20,8 +20,13 @@ func QueueBackoff(int) time.Duration { return 0 }
 
 // growing is the default backoff if neither the program nor the queue sets one. It has jitter, so that messages that
 // failed together are not retried together.
-func growing(delivery int) time.Duration {
-	d := wait.Backoff{First: time.Second, Max: 10 * time.Minute}.Pause(2 * (delivery - 1)) // quadruples with each attempt
+func growing(delivery int) time.Duration { return growingUpTo(10*time.Minute, delivery) }
+
+// streamBackoff is the default backoff in a consumer group. It stays short, because a whole partition waits for it.
+func streamBackoff(delivery int) time.Duration { return growingUpTo(30*time.Second, delivery) }
+
+func growingUpTo(limit time.Duration, delivery int) time.Duration {
+	d := wait.Backoff{First: time.Second, Max: limit}.Pause(2 * (delivery - 1)) // quadruples with each attempt
 	return d - time.Duration(rand.Int64N(int64(d/5)))
 }
 

@@ -9,7 +9,8 @@ import (
 )
 
 // Failed says which messages of a batch have failed, and why. Those that it does not name are
-// done. An error of [Reject], [RetryAfter] or [Snooze] means the same as in a [Handler].
+// done, but see [Client.SubscribeBatchInOrder]. An error of [Reject], [RetryAfter] or [Snooze]
+// means the same as in a [Handler].
 type Failed map[*Message]error
 
 // AllFailed is for a batch that failed as a whole, such as a transaction that was rolled back.
@@ -21,8 +22,8 @@ func AllFailed(batch []*Message, err error) Failed {
 	return failed
 }
 
-// BatchHandler works on several messages together. It returns those that have failed, and only
-// they come again. Nil means that all are done.
+// BatchHandler works on several messages together. It returns those that have failed, or nil if
+// all are done. A queue redelivers only those. A stream also redelivers all that follow the first one.
 type BatchHandler func(ctx context.Context, batch []*Message) Failed
 
 // forBatches is withDefaults for a subscription with a [BatchHandler].

@@ -7,6 +7,8 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"reflect"
+	"slices"
 	"time"
 	"unicode/utf8"
 )
@@ -94,13 +96,21 @@ func Event(ctx context.Context, topic string, e Envelope, value any) (Message, e
 // published if it has another content type, or has none and is not JSON. Of an event in CloudEvents' structured
 // mode the handler gets the data, unless T is a struct for the whole event, with a field for its data or its specversion.
 //
+// In a stream, Handle[[]byte] always gets the value as it is. A tombstone, which has a nil value and deletes its key,
+// arrives as nil if T is a pointer, map, slice or interface.
+//
 // A message that cannot be decoded fails like any other: a newer worker may understand it, and a queue without dead
 // letters would drop it if it were rejected. Only [Client.SubscribeInOrder] rejects it, because there it stays in the
 // topic, and a failure would block its partition.
 func Handle[T any](handler func(ctx context.Context, value T, m *Message) error) Handler {
+	canBeNil := slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Map, reflect.Slice, reflect.Interface}, reflect.TypeFor[T]().Kind())
+	isBytes := reflect.TypeFor[T]() == reflect.TypeFor[[]byte]()
 	return func(ctx context.Context, m *Message) error {
 		var value T
-		if m.isPlain(&value) {
+		if canBeNil && m.Value == nil && m.isOfStream() {
+			return handler(ctx, value, m)
+		}
+		if isBytes && m.isOfStream() || m.isPlain(&value) {
 			m.decodePlain(&value)
 			return handler(ctx, value, m)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,9 @@ import (
 // time, so messages with the same key are handled in order. The group's members share the partitions, and
 // [Options.Concurrency] limits how many partitions this member works on at once.
 //
+// No other member starts a partition until this member's handler has returned, also during a shutdown. The exception
+// is that the group's session or rebalance timeout expires, and then the handler's context ends first, with [ErrLost].
+//
 // If the handler fails, the message is retried, and the rest of its partition waits. A rejected message is copied to
 // [Options.DeadLetterTopic], or logged and skipped if there is none. In other respects it is like [Client.Subscribe].
 // A topic that is missing is an error after ten seconds.
@@ -34,15 +38,14 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 }
 
 // SubscribeBatchInOrder is like [Client.SubscribeInOrder], but passes up to [Options.BatchSize] consecutive messages of
-// one partition to the handler. The messages that it reports as failed are retried one at a time, in order, before the
-// partition's next batch.
+// one partition to the handler. If the handler reports a failure or a rejection, all later messages of the batch are
+// delivered again, so it can stop at the first one. Each message that it has reported is redelivered alone.
 func (c *Client) SubscribeBatchInOrder(ctx context.Context, topic string, handler BatchHandler, options Options) error {
 	o, err := options.forBatches(topic)
 	if err != nil {
 		return fmt.Errorf("subscribe: %w", err)
 	}
-	// The handler gets its own slice, because it may sort the batch.
-	return c.subscribeInOrder(ctx, topic, &o, func(ctx context.Context, batch []*Message) { c.handleBatch(ctx, slices.Clone(batch), handler, &o) })
+	return c.subscribeInOrder(ctx, topic, &o, func(ctx context.Context, batch []*Message) { c.handleBatch(ctx, batch, handler, &o) })
 }
 
 // checkForStream validates the options of a consumer group.
@@ -68,7 +71,7 @@ func (c *Client) subscribeInOrder(ctx context.Context, topic string, o *Options,
 		return fmt.Errorf("subscribe: %w", err)
 	}
 	if o.Backoff == nil {
-		o.Backoff = growing
+		o.Backoff = streamBackoff
 	}
 	start, err := c.prepareGroup(ctx, topic, o)
 	if err != nil {
@@ -93,22 +96,35 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHand
 	defer stop()
 	running, stopHandlers := handlerContext(reading)
 	defer stopHandlers()
-	r := &reader{client: c, handler: handler, o: o, start: start, running: running, stop: stop, slots: make(chan struct{}, o.Concurrency)}
+	// connected outlasts the subscription, because the member keeps its partitions until its handlers have returned.
+	connected, disconnect := context.WithCancel(context.WithoutCancel(ctx))
+	defer disconnect()
+	r := &reader{client: c, topic: topic, handler: handler, o: o, start: start, reading: reading, stop: stop}
+	r.clock = wait.ClockOf(c.cfg.Brokers[0])
+	r.slots = make(chan struct{}, o.Concurrency)
 	r.letters = make(chan struct{}, 1)
-	r.membership.began = time.Now()
+	r.membership = newMembership(running, c.log, o.Group)
 	r.mu.lanes = map[int32]*lane{}
 	r.mu.next = map[int32]int64{}
 	r.mu.Lock() // the client may call assigned at once
-	r.kafka, err = c.connect(r.kafkaOptions(topic)...)
+	r.kafka, err = c.connect(r.kafkaOptions(connected)...)
 	r.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
-	defer r.kafka.Close()
+	var heartbeats sync.WaitGroup
+	heartbeats.Go(func() { r.membership.sendHeartbeats(connected) })
+	defer func() {
+		disconnect() // or Close would wait for a rebalance
+		heartbeats.Wait()
+		r.kafka.Close()
+		r.membership.enter(stateOutside)
+	}()
+
 	watched := make(chan error, 1)
 	go func() {
 		defer stop()
-		watched <- r.watchTopic(reading, topic)
+		watched <- r.watchTopic(reading)
 	}()
 	err = r.read(reading)
 	stop()
@@ -116,23 +132,21 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHand
 	if o.Grace > 0 {
 		defer time.AfterFunc(o.Grace, stopHandlers).Stop()
 	}
-	r.end(nil)
+	r.end(r.partitionsWithLanes())
 	if failure := r.failure.Load(); failure != nil {
 		err = *failure
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
-	defer cancel()
-	if failed := r.kafka.CommitMarkedOffsets(last); failed != nil && err == nil {
+	if failed := r.leave(connected); failed != nil && err == nil {
 		err = fmt.Errorf("commit the offsets of %s: %w", topic, c.dials.explain(failed))
 	}
-	_ = r.kafka.LeaveGroupContext(last) // without it the group finds out by its time-out
 	return err
 }
 
-func (r *reader) kafkaOptions(topic string) []kgo.Opt {
+func (r *reader) kafkaOptions(ctx context.Context) []kgo.Opt {
 	options := []kgo.Opt{
 		kgo.ConsumerGroup(r.o.Group),
-		kgo.ConsumeTopics(topic),
+		kgo.WithContext(ctx),
+		kgo.ConsumeTopics(r.topic),
 		kgo.AutoCommitMarks(),
 		kgo.AutoCommitInterval(time.Second),
 		kgo.KeepControlRecords(), // so that the group commits past the last transaction marker, and has no lag
@@ -141,7 +155,7 @@ func (r *reader) kafkaOptions(topic string) []kgo.Opt {
 		kgo.AdjustFetchOffsetsFn(r.assigned),
 		kgo.OnPartitionsRevoked(r.revoked),
 		kgo.OnPartitionsLost(r.lost),
-		kgo.WithHooks(&r.client.dials, &r.membership),
+		kgo.WithHooks(&r.client.dials, r.membership),
 		kgo.FetchMaxWait(streamFetchWait),
 		kgo.ProducerLinger(0),
 		kgo.ProducerBatchMaxBytes(maxLetterBytes), // only the dead-letter topic's own limit should apply
@@ -160,20 +174,24 @@ func (r *reader) kafkaOptions(topic string) []kgo.Opt {
 type reader struct {
 	client  *Client
 	kafka   *kgo.Client
+	topic   string
+	clock   *wait.Clock // of backoffs
 	handler laneHandler
 	o       *Options
 	start   map[int32]int64       // where partitions without a committed offset begin; if missing, at the oldest message
 	letters chan struct{}         // full while a dead letter is written, so that an error is about that record
-	running context.Context       // of the handlers
+	reading context.Context       // ends with the subscription
 	stop    context.CancelFunc    // ends the subscription
 	failure atomic.Pointer[error] // why a lane has ended the subscription
 	slots   chan struct{}         // one is taken while a handler runs
 
 	laneCount  atomic.Int32
-	membership membership
+	membership *membership
+	leaving    atomic.Bool // the last commit has begun
 
 	mu struct {
 		sync.Mutex
+		// lanes keeps a lane until its handler has returned, so that a revocation can wait for it.
 		lanes map[int32]*lane
 		next  map[int32]int64 // the partitions of this member, and the offsets that they should continue with; negative: any
 		// endPoll interrupts the running poll, and waits until its records are in their lanes. It is nil before the first poll.
@@ -188,7 +206,8 @@ const streamFetchWait = 500 * time.Millisecond
 const lookEvery = 10 * time.Second
 
 // watchTopic returns why the topic cannot be read, or nil when ctx ends.
-func (r *reader) watchTopic(ctx context.Context, topic string) error {
+func (r *reader) watchTopic(ctx context.Context) error {
+	topic := r.topic
 	o := outage{topic: topic, group: r.o.Group, rotation: &r.client.rotation}
 	var id [16]byte
 	for failures := 0; ; {
@@ -252,7 +271,7 @@ func (r *reader) poll(ctx context.Context) error {
 		for _, p := range t.Partitions {
 			if _, owned := r.mu.next[p.Partition]; owned && len(p.Records) > 0 { // it may have been revoked since the poll
 				r.warnOfRemoved(t.Topic, &p)
-				r.lane(t.Topic, t.TopicID, p.Partition).put(p.Records)
+				r.lane(t.TopicID, p.Partition).put(p.Records)
 			}
 		}
 	})
@@ -287,13 +306,12 @@ func droppedFromGroup(err error) bool {
 }
 
 // lane returns the lane of a partition. The caller holds mu.
-func (r *reader) lane(topic string, id [16]byte, number int32) *lane {
+func (r *reader) lane(topicID [16]byte, number int32) *lane {
 	l := r.mu.lanes[number]
 	if l == nil {
-		l = &lane{reader: r, topic: topic, number: number, over: make(chan struct{}), more: make(chan struct{}, 1)}
-		l.logSource = logSource{client: r.client, groupName: r.o.Group, idOfTopic: id}
-		l.ctx, l.cancel = context.WithCancel(context.Background())
-		l.handling, l.lose = context.WithCancelCause(r.running)
+		l = &lane{reader: r, number: number, over: make(chan struct{}), more: make(chan struct{}, 1)}
+		l.logSource = logSource{client: r.client, groupName: r.o.Group, idOfTopic: topicID}
+		l.ctx, l.cancel = context.WithCancel(r.reading)
 		r.mu.lanes[number] = l
 		r.laneCount.Store(int32(len(r.mu.lanes)))
 		go l.run()
@@ -301,52 +319,58 @@ func (r *reader) lane(topic string, id [16]byte, number int32) *lane {
 	return l
 }
 
-// revoked ends the lanes of partitions that others get, and commits what they have done.
-func (r *reader) revoked(ctx context.Context, kafka *kgo.Client, lost map[string][]int32) {
-	timeout, _ := kafka.OptValue(kgo.RebalanceTimeout).(time.Duration)
-	done := r.membership.revoking(timeout)
-	for _, numbers := range lost {
-		r.end(numbers)
+func (r *reader) partitionsWithLanes() []int32 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Keys(r.mu.lanes))
+}
+
+// revoked is called before other members get partitions. franz-go does not join the group again until it returns.
+func (r *reader) revoked(ctx context.Context, _ *kgo.Client, partitions map[string][]int32) {
+	r.membership.enter(stateRevoking)
+	r.handOver(ctx, partitions[r.topic])
+	r.membership.enter(stateActive)
+}
+
+// lost is called with all partitions if other members may have them already.
+func (r *reader) lost(ctx context.Context, _ *kgo.Client, partitions map[string][]int32) {
+	r.membership.enter(stateOutside)
+	r.handOver(ctx, partitions[r.topic])
+}
+
+// handOver ends the lanes of some partitions, and commits what has been done.
+func (r *reader) handOver(ctx context.Context, numbers []int32) {
+	r.end(numbers)
+	if r.leaving.Load() {
+		return
 	}
-	done()
-	if err := kafka.CommitMarkedOffsets(ctx); err != nil && ctx.Err() == nil {
+	if err := r.kafka.CommitMarkedOffsets(ctx); err != nil && ctx.Err() == nil {
 		r.client.log.Warn("offsets were not committed, so handled messages will be redelivered", "group", r.o.Group, "cause", err)
 	}
 }
 
-// lost is revoked for partitions that others may have already. It tells their handlers.
-func (r *reader) lost(ctx context.Context, kafka *kgo.Client, lost map[string][]int32) {
-	r.mu.Lock()
-	for n, l := range r.mu.lanes {
-		if slices.Contains(lost[l.topic], n) {
-			l.cancel()
-			l.lose(ErrLost)
-		}
-	}
-	r.mu.Unlock()
-	r.revoked(ctx, kafka, lost)
-}
-
-// end ends some lanes, or all of them, and waits for their handlers.
+// end ends the lanes of some partitions, and waits for their handlers. A shutdown and a revocation may both wait for
+// the same lane.
 func (r *reader) end(numbers []int32) {
+	var ending []*lane
 	r.mu.Lock()
 	for _, n := range numbers {
 		delete(r.mu.next, n)
-	}
-	var all []*lane
-	for n, l := range r.mu.lanes {
-		if numbers == nil || slices.Contains(numbers, n) {
-			all = append(all, l)
-			delete(r.mu.lanes, n)
+		if l := r.mu.lanes[n]; l != nil {
 			l.cancel()
+			ending = append(ending, l)
 		}
+	}
+	r.mu.Unlock()
+	for _, l := range ending {
+		<-l.over
+	}
+	r.mu.Lock()
+	for _, n := range numbers {
+		delete(r.mu.lanes, n)
 	}
 	r.laneCount.Store(int32(len(r.mu.lanes)))
 	r.mu.Unlock()
-	for _, l := range all {
-		<-l.over
-		l.lose(nil)
-		// A pause outlasts the assignment, and the partition may come back.
-		r.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
-	}
+	// A pause outlasts the assignment, and the partition may come back.
+	r.kafka.ResumeFetchPartitions(map[string][]int32{r.topic: numbers})
 }

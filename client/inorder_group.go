@@ -105,26 +105,30 @@ func (r *reader) assigned(ctx context.Context, offsets map[string]map[int32]kgo.
 			r.mu.next[number] = next
 		}
 		r.mu.Unlock()
-		if err := r.commitAsMember(ctx, topic, begins); err != nil && ctx.Err() == nil {
+		if err := r.commitAsMember(ctx, func() map[int32]int64 { return begins }); err != nil && ctx.Err() == nil {
 			r.client.log.Warn("the start of new partitions was not committed, so their lag is not known yet", "topic", topic, "group", r.o.Group, "cause", err)
 		}
 	}
 	return offsets, nil
 }
 
-// commitAsMember sends its own request, because franz-go commits only in partitions that it has begun to read.
-func (r *reader) commitAsMember(ctx context.Context, topic string, offsets map[int32]int64) error {
+// commitAsMember sends its own request, because franz-go commits only in partitions that it has begun to read, and not
+// while it joins. It reads the generation before the offsets, so that the coordinator refuses the offsets of a
+// partition that the member has given away in between.
+func (r *reader) commitAsMember(ctx context.Context, currentOffsets func() map[int32]int64) error {
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = r.o.Group
+	req.InstanceID = r.membership.instanceID
+	req.MemberID, req.Generation = r.kafka.GroupMetadata()
+	offsets := currentOffsets()
 	if len(offsets) == 0 {
 		return nil
 	}
-	t, err := describeTopic(ctx, r.kafka, topic)
+	t, err := describeTopic(ctx, r.kafka, r.topic)
 	if err != nil {
 		return err
 	}
-	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group = r.o.Group
-	req.MemberID, req.Generation = r.kafka.GroupMetadata()
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, TopicID: t.TopicID}}
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: r.topic, TopicID: t.TopicID}}
 	for number, offset := range offsets {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Partition = number

@@ -6,27 +6,17 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // lane works on the messages of a partition, in their order.
 type lane struct {
 	logSource
-	reader   *reader
-	topic    string
-	number   int32
-	handling context.Context // of its handlers
-	lose     context.CancelCauseFunc
-	ctx      context.Context // its end ends the lane after the message that it works on
-	cancel   context.CancelFunc
-	over     chan struct{}
-	more     chan struct{}
-
-	// calling is handling, but also ends while the member may have been removed. Only run uses these.
-	calling   context.Context
-	interrupt context.CancelCauseFunc
-	checks    *time.Ticker
+	reader *reader
+	number int32
+	ctx    context.Context // its end ends the lane after the message that it works on
+	cancel context.CancelFunc
+	over   chan struct{} // is closed when the lane has ended, and its last handler has returned
+	more   chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -76,7 +66,7 @@ func (l *lane) put(records []*kgo.Record) {
 	l.mu.bytes += bytesOf(records)
 	if !l.mu.paused && l.exceeds(1) {
 		l.mu.paused = true
-		l.reader.kafka.PauseFetchPartitions(map[string][]int32{l.topic: {l.number}})
+		l.reader.kafka.PauseFetchPartitions(map[string][]int32{l.reader.topic: {l.number}})
 	}
 	select {
 	case l.more <- struct{}{}:
@@ -97,7 +87,7 @@ func (l *lane) take(least int) []*kgo.Record {
 	l.mu.bytes -= bytesOf(records)
 	if l.mu.paused && !l.exceeds(2) {
 		l.mu.paused = false
-		l.reader.kafka.ResumeFetchPartitions(map[string][]int32{l.topic: {l.number}})
+		l.reader.kafka.ResumeFetchPartitions(map[string][]int32{l.reader.topic: {l.number}})
 	}
 	return records
 }
@@ -131,102 +121,10 @@ func (l *lane) hasRecords() bool {
 
 func (l *lane) run() {
 	defer close(l.over)
-	l.checks = time.NewTicker(membershipCheck)
-	defer l.checks.Stop()
 	for {
 		records := l.next()
 		if records == nil || !l.handle(records) {
 			return
-		}
-	}
-}
-
-// handle works on a batch until all of it is finished, and marks what may be committed. It returns false if the lane
-// ends before that.
-func (l *lane) handle(records []*kgo.Record) bool {
-	batch := make([]*Message, 0, len(records))
-	for _, r := range records {
-		if !r.Attrs.IsControl() {
-			batch = append(batch, new(delivered(r, &incoming{source: &l.logSource, at: r.Offset})))
-		}
-	}
-	if len(batch) > 0 && !l.attempt(batch) {
-		return false
-	}
-	attempted := time.Now()
-	for _, r := range records {
-		if !r.Attrs.IsControl() {
-			if !l.finish(batch[0], r, attempted) {
-				return false
-			}
-			batch = batch[1:]
-		}
-		l.reader.kafka.MarkCommitRecords(r)
-	}
-	return true
-}
-
-// finish retries a message until it is accepted or rejected. It returns false if the lane ends before that. The backoff
-// counts from the end of the last attempt, so the messages of a failed batch wait for it together.
-func (l *lane) finish(m *Message, r *kgo.Record, attempted time.Time) bool {
-	for {
-		said := m.in.verdict()
-		switch said.kind {
-		case reject:
-			return l.deadLetter(m.in, r, said.reason)
-		case snooze:
-			m.in.tries--
-		case release:
-		default:
-			return true
-		}
-		delay := said.delay
-		if delay <= 0 { // a consumer group has no backoff to leave it to
-			delay = l.reader.o.Backoff(int(m.in.tries))
-		}
-		if delay <= 0 {
-			delay = growing(int(m.in.tries))
-		}
-		if !wait.For(l.ctx, delay-time.Since(attempted)) || !l.attempt([]*Message{m}) {
-			return false
-		}
-		attempted = time.Now()
-	}
-}
-
-// attempt calls the handler once. It returns false if the lane ends before the handler can start.
-func (l *lane) attempt(batch []*Message) bool {
-	select {
-	case l.reader.slots <- struct{}{}:
-	case <-l.ctx.Done():
-		return false
-	}
-	defer func() { <-l.reader.slots }()
-	if !l.reader.awaitMembership(l.ctx) || l.ctx.Err() != nil {
-		return false
-	}
-	for _, m := range batch {
-		m.in.tries++
-		m.in.said = nil
-		m.in.state.Store(held)
-	}
-	if l.calling == nil || l.calling.Err() != nil {
-		l.calling, l.interrupt = context.WithCancelCause(l.handling)
-	}
-	// The handler gets a goroutine of its own, because it may call runtime.Goexit.
-	over := make(chan struct{})
-	go func() {
-		defer close(over)
-		l.reader.handler(l.calling, batch)
-	}()
-	for {
-		select {
-		case <-over:
-			return true
-		case <-l.checks.C:
-			if l.reader.membership.mayBeRemoved() {
-				l.interrupt(ErrLost)
-			}
 		}
 	}
 }

@@ -2,78 +2,242 @@ package client
 
 import (
 	"context"
-	"sync/atomic"
+	"log/slog"
+	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/fanfold/fanfold/internal/wait"
 )
 
-// membership tracks whether a reader can still be a member of its group. The group gives a member's partitions to others
-// after the session timeout or the rebalance timeout. But franz-go reports that only once it reaches the coordinator
-// again, and not while a revocation waits for handlers.
+// memberState is what a reader is doing in its consumer group.
+type memberState int8
+
+const (
+	stateOutside  memberState = iota // it has not joined yet, or has lost its partitions
+	stateJoining                     // it waits for the response to JoinGroup or SyncGroup, as long as other members take
+	stateActive                      // it reads its partitions
+	stateRevoking                    // it waits for handlers before it gives partitions away, and cannot join until then
+)
+
+// membership decides whether a reader's handlers may run. They run under a lease, which is a context that ends with
+// [ErrLost] shortly before the coordinator could remove the member, and begins anew when the coordinator confirms it.
+//
+// The coordinator removes a member that is silent for the session timeout, or that does not join a rebalance within
+// the rebalance timeout. franz-go reports that too late: only once it reaches the coordinator again, and not while a
+// revocation waits for handlers. It also sends no heartbeats while it joins, and hides the results of those that it
+// sends. So the reader sends heartbeats of its own. Each confirmation counts from when its request was sent.
 type membership struct {
-	began   time.Time
-	heard   atomic.Int64 // when the last request to the coordinator that got a response was sent, as a time since began
-	timeout atomic.Int64 // the session timeout; 0: not known yet
-	doubted atomic.Bool  // the member may have been removed, and the coordinator has not responded since
-	overdue atomic.Bool  // a revocation is about to exceed the rebalance timeout
+	running context.Context // the parent of each lease
+	log     *slog.Logger
+	group   string
+	wake    chan struct{} // asks for a heartbeat now
+
+	// OnNewClient sets these.
+	kafka            *kgo.Client
+	instanceID       *string // nil: it is no static member
+	sessionTimeout   time.Duration
+	rebalanceTimeout time.Duration
+
+	mu struct {
+		sync.Mutex
+		state memberState
+		// heard is the earliest time from which the session timeout can count, and stable is the same for the
+		// rebalance timeout.
+		heard, stable time.Time
+		// unconfirmed is franz-go's last heartbeat of the consumer protocol (KIP-848). It is nil in a classic group.
+		unconfirmed *memberHeartbeat
+
+		lease    context.Context // nil: handlers must not run
+		endLease context.CancelCauseFunc
+		granted  chan struct{} // is closed when the next lease begins
+		expiry   *time.Timer
+	}
 }
 
-// membershipCheck is how often a lane checks the membership while it waits, or while its handler runs.
-const membershipCheck = 100 * time.Millisecond
+// memberHeartbeat is when, and in which state, a member has sent a heartbeat.
+type memberHeartbeat struct {
+	sent  time.Time
+	state memberState
+}
 
-// revoking ends the membership shortly before the rebalance timeout, unless done is called first.
-func (m *membership) revoking(timeout time.Duration) (done func()) {
-	expired := make(chan struct{})
-	timer := time.AfterFunc(timeout*5/6, func() {
-		m.overdue.Store(true)
-		close(expired)
-	})
-	return func() {
-		if !timer.Stop() { // the member must join again before it goes on
-			<-expired
-			m.doubted.Store(true)
-			m.heard.Store(-m.timeout.Load())
-			m.overdue.Store(false)
+func newMembership(running context.Context, log *slog.Logger, group string) *membership {
+	m := &membership{running: running, log: log, group: group, wake: make(chan struct{}, 1)}
+	m.mu.granted = make(chan struct{})
+	return m
+}
+
+// OnNewClient is called by franz-go before it sends any request. Config.Options may have changed the timeouts.
+func (m *membership) OnNewClient(kafka *kgo.Client) {
+	m.kafka = kafka
+	m.sessionTimeout, _ = kafka.OptValue(kgo.SessionTimeout).(time.Duration)
+	m.rebalanceTimeout, _ = kafka.OptValue(kgo.RebalanceTimeout).(time.Duration)
+	if id, _ := kafka.OptValue(kgo.InstanceID).(string); id != "" {
+		m.instanceID = &id
+	}
+}
+
+// await returns the lease, as soon as there is one. It returns nil if ctx ends first.
+func (m *membership) await(ctx context.Context) context.Context {
+	for ctx.Err() == nil {
+		m.mu.Lock()
+		if m.remaining() <= 0 { // the timer is late if the process was frozen
+			m.review()
+		}
+		lease := m.mu.lease
+		granted := m.mu.granted
+		m.mu.Unlock()
+		if lease != nil {
+			return lease
+		}
+		select {
+		case <-granted:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// remaining returns how long handlers may still run. It leaves them a sixth of each timeout to stop. The caller holds mu.
+func (m *membership) remaining() time.Duration {
+	if m.mu.state == stateOutside || m.mu.stable.IsZero() {
+		return 0
+	}
+	return min(m.sessionTimeout*5/6-time.Since(m.mu.heard), m.rebalanceTimeout*5/6-time.Since(m.mu.stable))
+}
+
+// review begins, extends or ends the lease. The caller holds mu.
+func (m *membership) review() {
+	left := m.remaining()
+	switch {
+	case left > 0 && m.mu.lease != nil:
+		m.mu.expiry.Reset(left)
+	case left > 0:
+		m.mu.lease, m.mu.endLease = context.WithCancelCause(m.running)
+		m.mu.expiry = time.AfterFunc(left, func() {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.review()
+		})
+		close(m.mu.granted)
+	case m.mu.lease != nil:
+		m.mu.endLease(ErrLost)
+		m.mu.expiry.Stop()
+		m.mu.lease = nil
+		m.mu.granted = make(chan struct{})
+		if m.mu.state != stateOutside {
+			m.log.Warn("the group may give its partitions to others after a timeout, so this member waits", "group", m.group)
 		}
 	}
 }
 
-// mayBeRemoved reports whether other members may have the reader's partitions.
-func (m *membership) mayBeRemoved() bool {
-	return m.overdue.Load() || int64(time.Since(m.began))-m.heard.Load() >= m.timeout.Load()
+func (m *membership) state() memberState {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.state
 }
 
-// OnBrokerE2E is called by franz-go after each request.
-func (m *membership) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
-	switch kmsg.Key(key) {
-	case kmsg.Heartbeat, kmsg.ConsumerGroupHeartbeat, kmsg.JoinGroup, kmsg.SyncGroup:
-	default:
+func (m *membership) enter(state memberState) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.state = state
+	if state == stateJoining { // only a classic group has this state
+		m.mu.unconfirmed = nil
+	}
+	m.review()
+	if state == stateActive && m.mu.lease == nil {
+		select {
+		case m.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// confirm records that the coordinator has accepted a heartbeat. The caller holds mu.
+//
+// The rebalance timeout does not apply to a member that has joined. It applies during a rebalance that the member has
+// not joined yet, and to a revocation, so that a handler cannot keep a partition from its next owner for ever.
+func (m *membership) confirm(h memberHeartbeat, rebalancing bool) {
+	m.mu.heard = h.sent
+	if h.state == stateJoining || h.state == stateActive && !rebalancing {
+		m.mu.stable = h.sent
+	}
+	m.review()
+}
+
+// sendHeartbeats renews the lease until ctx ends.
+func (m *membership) sendHeartbeats(ctx context.Context) {
+	interval, _ := m.kafka.OptValue(kgo.HeartbeatInterval).(time.Duration)
+	ticker := time.NewTicker(max(min(interval, m.rebalanceTimeout/3), time.Millisecond))
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-m.wake:
+		case <-ctx.Done():
+			return
+		}
+		m.sendHeartbeat(ctx)
+	}
+}
+
+// sendHeartbeat ignores failures, because the lease ends by itself, and franz-go joins the group again.
+func (m *membership) sendHeartbeat(ctx context.Context) {
+	m.mu.Lock()
+	h := memberHeartbeat{sent: time.Now(), state: m.mu.state}
+	classic := m.mu.unconfirmed == nil
+	m.mu.Unlock()
+	req := kmsg.NewPtrHeartbeatRequest()
+	req.Group = m.group
+	req.InstanceID = m.instanceID
+	req.MemberID, req.Generation = m.kafka.GroupMetadata()
+	if !classic || h.state == stateOutside || req.Generation < 0 {
 		return
 	}
-	// The first response after a silence may say that the member was removed, and franz-go needs a moment to act on it.
-	if e2e.Err() == nil && !m.doubted.Swap(false) {
-		m.heard.Store(int64(time.Since(m.began) - e2e.DurationE2E()))
+	resp, err := req.RequestWith(ctx, m.kafka)
+	if err != nil {
+		return
+	}
+	rebalancing := resp.ErrorCode == kerr.RebalanceInProgress.Code
+	if resp.ErrorCode == 0 || rebalancing {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.confirm(h, rebalancing)
 	}
 }
 
-// awaitMembership waits while other members may have the reader's partitions. It returns false if ctx ends first.
-func (r *reader) awaitMembership(ctx context.Context) bool {
-	m := &r.membership
-	if m.timeout.Load() == 0 {
-		timeout, _ := r.kafka.OptValue(kgo.SessionTimeout).(time.Duration)
-		m.timeout.Store(int64(timeout))
+func isJoinOrSync(key int16) bool {
+	return kmsg.Key(key) == kmsg.JoinGroup || kmsg.Key(key) == kmsg.SyncGroup
+}
+
+// OnBrokerWrite is called by franz-go when it has sent a request.
+func (m *membership) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
+	if isJoinOrSync(key) && err == nil {
+		m.enter(stateJoining)
 	}
-	for first := true; m.mayBeRemoved(); first = false {
-		if first && !m.doubted.Swap(true) {
-			r.client.log.Warn("the group may have given its partitions to others after a timeout, so this member waits", "group", r.o.Group)
-		}
-		if !wait.For(ctx, membershipCheck) {
-			return false
-		}
+}
+
+// OnBrokerE2E is called by franz-go when a request has its response, or has failed.
+func (m *membership) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
+	switch {
+	case isJoinOrSync(key) && m.state() == stateJoining:
+		m.enter(stateActive)
+	case kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && e2e.Err() == nil:
+		m.sawHeartbeat(time.Now().Add(-e2e.DurationE2E()))
 	}
-	return true
+}
+
+// sawHeartbeat follows a group of the consumer protocol, which Config.Options can choose. Its heartbeats carry the
+// assignment, so the reader cannot send its own. Instead, one of franz-go's counts as accepted when the next one has
+// a response, and the partitions were not lost in between.
+func (m *membership) sawHeartbeat(sent time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.mu.state == stateOutside {
+		m.mu.state = stateActive
+	} else if m.mu.unconfirmed != nil {
+		m.confirm(*m.mu.unconfirmed, false)
+	}
+	m.mu.unconfirmed = &memberHeartbeat{sent: sent, state: m.mu.state}
 }

@@ -43,7 +43,7 @@ type Options struct {
 	Concurrency int
 	// Backoff says how long a message waits after a failed delivery. Its argument is the
 	// [Message.Attempt]. Nil means the queue's backoff. If the queue has none, it means 1 s, 4 s,
-	// 16 s and so on, up to 10 minutes.
+	// 16 s and so on, up to 10 minutes. In a stream the limit is 30 seconds.
 	Backoff func(delivery int) time.Duration
 	// Grace is how long handlers may go on after the context of Subscribe has ended. Then their
 	// own context ends with [ErrShutdown]. Zero means that it never does.

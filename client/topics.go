@@ -28,7 +28,7 @@ type TopicOptions struct {
 
 // CreateTopic creates a topic for a stream. A program can call it at each start: if the topic exists, CreateTopic
 // changes nothing, and logs where the topic differs from the options. The user needs permission to describe the topic,
-// and to create it.
+// and to create it. The retention and other configs are compared only if the user may describe the topic's configs.
 func (c *Client) CreateTopic(ctx context.Context, topic string, options TopicOptions) error {
 	if err := c.makeTopic(ctx, topic, &options); err != nil {
 		return fmt.Errorf("create topic %s: %w", topic, withRight(c.dials.explain(err), "create", topic, ""))

@@ -28,6 +28,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/schedule"
 	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // Broker is a broker that runs until its test ends.
@@ -35,6 +36,8 @@ type Broker struct {
 	t     testing.TB
 	addr  string
 	clock *schedule.Scheduler
+	// streamClock measures the backoffs of stream readers, which wait in the client.
+	streamClock *wait.Clock
 }
 
 // settings are for a broker that begins anew each time and holds little.
@@ -90,7 +93,9 @@ func start(t testing.TB) (*Broker, error) {
 			t.Errorf("stop the broker: %v", err)
 		}
 	})
-	return &Broker{t: t, addr: addr.String(), clock: s.Broker.Queues(queue.Internal{}).Schedules}, nil
+	streamClock, remove := wait.NewClock(addr.String())
+	t.Cleanup(remove)
+	return &Broker{t: t, addr: addr.String(), clock: s.Broker.Queues(queue.Internal{}).Schedules, streamClock: streamClock}, nil
 }
 
 // Addr returns the address for Kafka clients.
@@ -114,5 +119,9 @@ func (b *Broker) Client() *client.Client {
 // Advance moves the clock of the queues on. Locks run out as if their workers had hung for so
 // long, and messages come that were delayed. The delay of a message that is published afterwards
 // begins at the new time. When it returns, each schedule has published the jobs of its ticks in that
-// time, or of the last 1,000. Everything else keeps the time of the machine.
-func (b *Broker) Advance(d time.Duration) { b.clock.Advance(d) }
+// time, or of the last 1,000. Backoffs and snoozes also end sooner in the stream readers of this
+// process that connect to [Broker.Addr]. Everything else keeps the time of the machine.
+func (b *Broker) Advance(d time.Duration) {
+	b.clock.Advance(d)
+	b.streamClock.Advance(d)
+}

@@ -41,7 +41,7 @@ func (b *Broker) MakeGroup(topic, group string, configs ...string) {
 	})
 }
 
-// DeadLetter is a message that a queue has given up.
+// DeadLetter is a message that a queue has given up, or that a stream reader has rejected.
 type DeadLetter struct {
 	Key, Value string
 	Reason     string
@@ -49,7 +49,8 @@ type DeadLetter struct {
 }
 
 // DeadLetters waits until a queue has given up so many messages, and returns them, the oldest
-// first.
+// first. It also finds the messages that a stream reader has copied to its Options.DeadLetterTopic.
+// For that, pass the topic that is read. If the group has another name, use [Broker.GroupDeadLetters].
 func (b *Broker) DeadLetters(queue string, count int) []DeadLetter {
 	b.t.Helper()
 	return b.GroupDeadLetters(queue, queue, count)
@@ -59,19 +60,34 @@ func (b *Broker) DeadLetters(queue string, count int) []DeadLetter {
 func (b *Broker) GroupDeadLetters(topic, group string, count int) []DeadLetter {
 	b.t.Helper()
 	var letters []DeadLetter
+	var notQueue error
+	reader := b.Client()
 	b.ask(func(ctx context.Context, c *admin.Client) error {
-		return until(ctx, func() (bool, error) {
-			all, _, err := admin.PeekRecords(ctx, c, admin.Queue{Topic: topic, Group: group}, []string{admin.DeadState}, count)
-			letters = letters[:0]
-			for _, r := range all {
-				if r.DeadTopic != "" { // its dead letter is written
-					letters = append(letters, DeadLetter{text(r.Key, r.KeyEncoding), text(r.Value, r.ValueEncoding), r.Reason, int(r.Deliveries)})
-				}
+		return until(ctx, func() (_ bool, err error) {
+			letters, notQueue = queueLetters(ctx, c, topic, group, count)
+			if notQueue != nil { // it is a consumer group, or its first member is still starting
+				letters, err = streamLetters(ctx, reader, topic, group)
 			}
 			return len(letters) >= count, err
-		}, func() string { return fmt.Sprintf("%s has %d dead letters, not %d", group, len(letters), count) })
+		}, func() string {
+			missing := fmt.Sprintf("%s has %d dead letters, not %d", group, len(letters), count)
+			if notQueue != nil {
+				missing += fmt.Sprintf("; a stream reader needs Options.DeadLetterTopic, and as a queue: %v", notQueue)
+			}
+			return missing
+		})
 	})
 	return letters
+}
+
+func queueLetters(ctx context.Context, c *admin.Client, topic, group string, most int) (letters []DeadLetter, _ error) {
+	all, _, err := admin.PeekRecords(ctx, c, admin.Queue{Topic: topic, Group: group}, []string{admin.DeadState}, most)
+	for _, r := range all {
+		if r.DeadTopic != "" { // its dead letter is written
+			letters = append(letters, DeadLetter{text(r.Key, r.KeyEncoding), text(r.Value, r.ValueEncoding), r.Reason, int(r.Deliveries)})
+		}
+	}
+	return letters, err
 }
 
 // Redrive gives the dead letters of a queue back to it, as `fanfold queue redrive` does, and

@@ -3,8 +3,14 @@ package fanfoldtest
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // AwaitCaughtUp waits until a consumer group has committed every message of a topic, apart from those of open or
@@ -29,4 +35,31 @@ func (b *Broker) AwaitCaughtUp(topic, group string) {
 	if err != nil {
 		b.t.Fatal(err)
 	}
+}
+
+// streamLetters returns the dead letters of a consumer group, the oldest first. It searches all topics, because only
+// the group's members know which one they write to.
+func streamLetters(ctx context.Context, c *client.Client, topic, group string) ([]DeadLetter, error) {
+	topics, err := kadm.NewClient(c.Kafka()).ListTopics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var found []*client.Message
+	for _, name := range topics.Names() {
+		for m, err := range c.Read(ctx, name, time.Time{}, time.Time{}) {
+			if err != nil {
+				return nil, err
+			}
+			if m.Header(queuewire.DeadTopic) == topic && m.Header(queuewire.DeadGroup) == group {
+				found = append(found, m)
+			}
+		}
+	}
+	slices.SortStableFunc(found, func(a, b *client.Message) int { return a.Time.Compare(b.Time) })
+	var letters []DeadLetter
+	for _, m := range found {
+		deliveries, _ := strconv.Atoi(m.Header(queuewire.DeadDeliveries)) // the library has written a number
+		letters = append(letters, DeadLetter{string(m.Key), string(m.Value), m.Header(queuewire.DeadMessage), deliveries})
+	}
+	return letters, nil
 }

@@ -35,8 +35,7 @@ func (m *maker) compareTopicConfigs(ctx context.Context) error {
 	topic := m.spec.Topic
 	has, err := m.configs(ctx, kmsg.ConfigResourceTypeTopic, topic)
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		m.note("topic %s exists, and this user may not check its configs", topic)
-		return nil
+		return nil // no difference is known, and a program with the least permissions calls this at each start
 	}
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func (w *workload) newLibrary() *libload.Load {
 	return libload.New(libload.Config{
 		Seed: c.cfg.Seed, Now: w.history.Now, Complain: w.complain,
 		Visibility: lockTime, Session: 6 * time.Second, Pause: 300 * time.Millisecond, Life: 6 * time.Second,
-		MutexesStopTime: franzMutexesStopTime,
+		MutexesStopTime: FranzMutexesStopTime,
 		Connect: func(role libload.Role) (client.Config, uint32) {
 			number := w.newNumber()
 			return client.Config{

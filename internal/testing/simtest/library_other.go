@@ -2,5 +2,5 @@
 
 package simtest
 
-// franzMutexesStopTime says that time stands still while a goroutine waits for a mutex of franz-go.
-const franzMutexesStopTime = true
+// FranzMutexesStopTime says that time stands still while a goroutine waits for a mutex of franz-go.
+const FranzMutexesStopTime = true

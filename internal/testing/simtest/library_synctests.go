@@ -2,5 +2,5 @@
 
 package simtest
 
-// franzMutexesStopTime is false, because franz-go makes its mutexes of channels in this build.
-const franzMutexesStopTime = false
+// FranzMutexesStopTime is false, because franz-go makes its mutexes of channels in this build.
+const FranzMutexesStopTime = false

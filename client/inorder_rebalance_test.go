@@ -1,0 +1,129 @@
+//go:build ci
+
+package client_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/client"
+	"github.com/fanfold/fanfold/client/fanfoldtest"
+)
+
+// shortSession is the least session timeout that brokers allow by default.
+const shortSession = 6 * time.Second
+
+// openJoins counts a client's JoinGroup requests that have no response yet.
+type openJoins struct{ atomic.Int32 }
+
+func (j *openJoins) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if kmsg.Key(key) == kmsg.JoinGroup {
+		j.Add(1)
+	}
+}
+
+func (j *openJoins) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, _ kgo.BrokerE2E) {
+	if kmsg.Key(key) == kmsg.JoinGroup {
+		j.Add(-1)
+	}
+}
+
+// slowRebalance is a reader whose handler is running, and which waits in JoinGroup for another member until the test ends.
+type slowRebalance struct {
+	admin   *kadm.Client
+	handler context.Context
+	finish  func() // lets the handler return
+	stop    func()
+	cut     atomic.Bool // of the reader's network
+}
+
+func startSlowRebalance(t *testing.T) *slowRebalance {
+	b := fanfoldtest.Start(t)
+	publish(t, b.Client(), "events", "a")
+	publish(t, b.Client(), "others", "b")
+	s := &slowRebalance{admin: kadm.NewClient(b.Client().Kafka())}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return silentConn{conn, &s.cut}, err
+	}
+	often := kgo.HeartbeatInterval(100 * time.Millisecond)
+	patient := kgo.RebalanceTimeout(2 * patience)
+	var joins openJoins
+	c, _ := loggingClient(t, []string{b.Addr()}, kgo.Dialer(dial), kgo.WithHooks(&joins), kgo.SessionTimeout(shortSession), often, patient)
+	t.Cleanup(func() { must(t, c.Close()) })
+	started := make(chan context.Context, 1)
+	finished := make(chan struct{})
+	s.finish = sync.OnceFunc(func() { close(finished) })
+	s.stop = work(t, func(ctx context.Context) error {
+		return c.SubscribeInOrder(ctx, "events", func(ctx context.Context, _ *client.Message) error {
+			started <- ctx
+			<-finished
+			return nil
+		}, client.Options{Group: "g"})
+	})
+	t.Cleanup(s.finish)
+	s.handler = <-started
+
+	var assigned atomic.Bool
+	join := func(more ...kgo.Opt) {
+		other, err := kgo.NewClient(append(more, kgo.SeedBrokers(b.Addr()), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("others"), often, patient)...)
+		must(t, err)
+		t.Cleanup(other.Close)
+	}
+	join(kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { assigned.Store(true) }),
+		kgo.OnPartitionsRevoked(func(context.Context, *kgo.Client, map[string][]int32) { <-t.Context().Done() }))
+	eventually(t, "the slow member is in the group", func() bool { return assigned.Load() && joins.Load() == 0 })
+	join()
+	eventually(t, "the reader joins again", func() bool { return joins.Load() > 0 })
+	return s
+}
+
+func TestWaitingForAnotherMemberIsNoSilence(t *testing.T) {
+	t.Parallel()
+	s := startSlowRebalance(t)
+	select {
+	case <-s.handler.Done():
+		t.Errorf("the handler's context ended with: %v", context.Cause(s.handler))
+	case <-time.After(shortSession + time.Second):
+	}
+}
+
+func TestMemberThatIsCutOffWhileItJoinsStopsHandling(t *testing.T) {
+	t.Parallel()
+	s := startSlowRebalance(t)
+	s.cut.Store(true)
+	defer s.cut.Store(false)
+	select {
+	case <-s.handler.Done():
+	case <-time.After(2 * shortSession):
+	}
+	if cause := context.Cause(s.handler); !errors.Is(cause, client.ErrLost) {
+		t.Errorf("the cause of the handler's context is %v", cause)
+	}
+}
+
+func TestMemberCommitsAndLeavesDuringARebalance(t *testing.T) {
+	t.Parallel()
+	s := startSlowRebalance(t)
+	s.finish()
+	s.stop()
+	offsets, err := s.admin.FetchOffsets(t.Context(), "g")
+	must(t, err)
+	if at := offsets["events"][0].At; at != 1 {
+		t.Errorf("the committed offset is %d", at)
+	}
+	groups, err := s.admin.DescribeGroups(t.Context(), "g")
+	must(t, err)
+	if g := groups["g"]; g.State != "PreparingRebalance" || len(g.Members) != 2 {
+		t.Errorf("the group is in the state %s, with %d members", g.State, len(g.Members))
+	}
+}

@@ -23,7 +23,7 @@ newest_jdk() {
 jdk=$(newest_jdk || true)
 missing=()
 [ -n "$jdk" ] || missing+=('a JDK, 17 or newer (JAVA_HOME or /usr/lib/jvm)')
-for tool in go micromamba mvn node npm python3; do
+for tool in c++ go micromamba mvn node npm python3; do
   command -v "$tool" >/dev/null || missing+=("$tool")
 done
 if command -v python3 >/dev/null && ! python3 -c 'import venv, ensurepip' 2>/dev/null; then
@@ -51,6 +51,21 @@ js_programs() {
   cp "$1"/*.mjs "$work/$2/"
 }
 
+# confluent_js DIR installs Confluent's JavaScript client. The package's own script would download a binary from outside
+# the registry, or spend minutes on librdkafka. So this compiles only the addon, for conda-forge's librdkafka.
+confluent_js() {
+  local librdkafka=$cache/librdkafka headers
+  headers=$(node -p 'path.resolve(process.execPath, "../../include/node")')
+  npm_install clients/confluent-js "$1"
+  cd "$1/node_modules/@confluentinc/kafka-javascript"
+  mkdir -p build/Release
+  # As one file, so that Node's headers are compiled once. The other files need the templates of common.cc.
+  { echo src/common.cc && find src -name '*.cc' ! -name common.cc; } | sed 's/.*/#include "&"/' >build/addon.cc
+  c++ -std=c++20 -shared -fPIC -w -DNODE_GYP_MODULE_NAME=addon -I . -I ../../nan -I "$headers" -I "$librdkafka/include/librdkafka" \
+    -o build/Release/confluent-kafka-javascript.node build/addon.cc \
+    "$librdkafka/lib/librdkafka++.so" "$librdkafka/lib/librdkafka.so" -Wl,-rpath,"$librdkafka/lib"
+}
+
 # java_programs SOURCE JARS NAME [FILE...] fetches the jars, and compiles the Java files in SOURCE,
 # and the further ones, to .work/NAME.
 java_programs() {
@@ -64,6 +79,10 @@ echo "$jdk" >"$work/jdk"
 python_packages clients/python/requirements.txt "$work/venv"
 js_programs clients/js js
 js_programs clients/browser browser
+from_conda librdkafka librdkafka=2.14.1
+confluent=$cache/confluent-js-$(checksum clients/confluent-js/package*.json <(node --version))
+once "$confluent" npm confluent_js "$confluent"
+link "$confluent" "$work/confluent-js"
 java_jars=java-$(checksum clients/java/pom.xml)
 java_programs clients/java "$java_jars" java-classes
 link "$cache/$java_jars/lib" "$work/java-lib"

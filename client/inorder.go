@@ -187,13 +187,14 @@ type reader struct {
 
 	laneCount  atomic.Int32
 	membership *membership
-	leaving    atomic.Bool // the last commit has begun
+	leaving    atomic.Bool // the last commit is over, so another attempt would only delay the leave
 
 	mu struct {
 		sync.Mutex
 		// lanes keeps a lane until its handler has returned, so that a revocation can wait for it.
-		lanes map[int32]*lane
-		next  map[int32]int64 // the partitions of this member, and the offsets that they should continue with; negative: any
+		lanes   map[int32]*lane
+		next    map[int32]int64 // the partitions of this member, and the offsets that they should continue with; negative: any
+		topicID [16]byte        // of the records that were fetched; zero: it is not known
 		// endPoll interrupts the running poll, and waits until its records are in their lanes. It is nil before the first poll.
 		endPoll func()
 	}
@@ -313,6 +314,7 @@ func (r *reader) lane(topicID [16]byte, number int32) *lane {
 		l.logSource = logSource{client: r.client, groupName: r.o.Group, idOfTopic: topicID}
 		l.ctx, l.cancel = context.WithCancel(r.reading)
 		r.mu.lanes[number] = l
+		r.mu.topicID = topicID
 		r.laneCount.Store(int32(len(r.mu.lanes)))
 		go l.run()
 	}

@@ -128,6 +128,12 @@ func (r *reader) commitAsMember(ctx context.Context, currentOffsets func() map[i
 	if err != nil {
 		return err
 	}
+	r.mu.Lock()
+	recreated := r.mu.topicID != [16]byte{} && r.mu.topicID != t.TopicID
+	r.mu.Unlock()
+	if recreated { // these offsets would skip the first records of the new topic
+		return nil
+	}
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: r.topic, TopicID: t.TopicID}}
 	for number, offset := range offsets {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()

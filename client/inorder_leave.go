@@ -11,10 +11,10 @@ import (
 // leave commits what the handlers have done, and leaves the group. It returns the error of the commit. Each step has
 // its own time, because a member that does not leave keeps its partitions until its session ends.
 func (r *reader) leave(ctx context.Context) error {
-	r.leaving.Store(true)
 	err := r.despiteRebalance(ctx, r.kafka.CommitMarkedOffsets, func(ctx context.Context) error {
 		return r.commitAsMember(ctx, r.markedOffsets)
 	})
+	r.leaving.Store(true)
 	_ = r.despiteRebalance(ctx, r.kafka.LeaveGroupContext, r.sendLeave) // otherwise the session timeout removes the member
 	return err
 }

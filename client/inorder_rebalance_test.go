@@ -127,3 +127,43 @@ func TestMemberCommitsAndLeavesDuringARebalance(t *testing.T) {
 		t.Errorf("the group is in the state %s, with %d members", g.State, len(g.Members))
 	}
 }
+
+func TestLastCommitSparesARecreatedTopic(t *testing.T) {
+	t.Parallel()
+	s := startSlowRebalance(t)
+	_, err := s.admin.DeleteTopic(t.Context(), "events")
+	must(t, err)
+	_, err = s.admin.CreateTopic(t.Context(), 1, 1, nil, "events")
+	must(t, err)
+	s.finish()
+	s.stop()
+	offsets, err := s.admin.FetchOffsets(t.Context(), "g")
+	must(t, err)
+	if at := offsets["events"][0].At; at > 0 {
+		t.Errorf("the new topic has the committed offset %d", at)
+	}
+}
+
+// The next member neither starts early, nor repeats the message that the stopping member has finished.
+func TestStoppingMemberHandsOverAfterItsHandler(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c, open := gatedClient(t, b, kgo.HeartbeatInterval(20*time.Millisecond), kgo.Balancers(kgo.RangeBalancer()))
+	open()
+	publish(t, c, "events", "created", "paid")
+	seen := &seenValues{}
+	work(t, func(ctx context.Context) error {
+		first, stop := context.WithCancel(ctx)
+		defer stop()
+		return c.SubscribeInOrder(first, "events", func(ctx context.Context, m *client.Message) error {
+			stop()
+			work(t, func(ctx context.Context) error {
+				return c.SubscribeInOrder(ctx, "events", seen.handler, client.Options{})
+			})
+			<-time.After(time.Second) // a rebalance that does not wait takes much less
+			return seen.handler(ctx, m)
+		}, client.Options{})
+	})
+	b.AwaitCaughtUp("events", "events")
+	seen.want(t, "created paid")
+}

@@ -164,7 +164,7 @@ func (r *orderRun) setUp() {
 	must(t, r.cluster.AwaitHealthy(t.Context()))
 	if r.isQueue() {
 		must(t, r.admin.CreateQueue(t.Context(), "dead", client.QueueOptions{}))
-		options := client.QueueOptions{OrderByKey: true, MaxDeliveries: -1, Visibility: orderVisibility, DeadLetterQueue: "dead"}
+		options := client.QueueOptions{OrderByKey: true, MaxDeliveries: -1, Backoff: -1, Visibility: orderVisibility, DeadLetterQueue: "dead"}
 		must(t, r.admin.CreateQueue(t.Context(), "events", options))
 	}
 	_, _, err := r.admin.Kafka().ProducerID(t.Context()) // see startCluster

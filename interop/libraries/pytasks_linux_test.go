@@ -61,6 +61,11 @@ func TestWorkerProcesses(t *testing.T) {
 	runPythonTests(t, python, "test_processes")
 }
 
+func TestRandomJobs(t *testing.T) {
+	t.Parallel()
+	runPythonTests(t, python, "test_random_jobs", "FANFOLD_SEED="+os.Getenv("FANFOLD_SEED"), "FANFOLD_TIER="+os.Getenv("FANFOLD_TIER"))
+}
+
 func TestDjangoTasks(t *testing.T) {
 	t.Parallel()
 	interpreter := installed("django/bin/python")

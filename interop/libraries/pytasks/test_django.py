@@ -33,7 +33,7 @@ TASKS = {"default": {"BACKEND": "fanfold.django.Backend", "QUEUES": ["default", 
 """
 
 TASKS = """
-import asyncio, functools, sys, threading, time
+import asyncio, functools, os, sys, threading, time
 from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 from django.dispatch import receiver
@@ -95,6 +95,16 @@ async def query_async():
 async def wrapped():
     assert threading.current_thread() is threading.main_thread()  # where all async tasks share one loop
     return "ran"
+
+@receiver(signals.task_finished)
+def crash_in_receiver(task_result, **_):
+    if task_result.task.name == "succeed_before_crash":
+        os._exit(1)
+
+@task
+def succeed_before_crash():
+    note("succeeded")
+    return 7
 
 @task
 def generator():
@@ -184,6 +194,12 @@ class Running(Project):
         states = [event["state"] for event in self.events("signal", 8)]
         self.assertIn(["SUCCESSFUL", 1, "ran"], states)
         self.assertIn(["FAILED", 2, None, "TypeError"], states)
+
+    def test_a_task_that_has_returned_counts_despite_a_crash(self):
+        self.shell("succeed_before_crash.enqueue()")
+        self.worker()
+        self.assertEqual(self.client.wait("default:0:0", timeout=60).result.value, 7)
+        self.assertEqual(len(self.events("succeeded")), 1)
 
     def test_only_the_last_attempt_of_an_existing_queue_is_reported_as_failed(self):
         self.client.declare("default", max_deliveries=3, backoff=0.01, priorities=True)

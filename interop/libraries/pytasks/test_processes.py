@@ -2,16 +2,19 @@
 
 import os
 import re
+import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import time
 
-from rig import Rig, is_running
+from fanfold import Fanfold
+from rig import BINARY, Rig, is_running
 
 APPLICATION = """
-import asyncio, ctypes, dataclasses, os, signal, subprocess, sys, threading, time
+import asyncio, ctypes, os, signal, subprocess, sys, threading, time
 from events import note, wait_for
 from fanfold import Fanfold, Tasks, current_job
 
@@ -24,6 +27,24 @@ def hold(gate: str = "gate"):
     note("hold")
     wait_for(gate)
     note("held")
+
+@tasks.task(queue="q", max_attempts=2, backoff=0.01)
+def segfault():
+    note("segfault")
+    ctypes.string_at(0)
+
+@tasks.task(queue="q")
+def fork(status: int):
+    if pid := os.fork():
+        note("forked", status=os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+    elif status == 1:
+        raise ValueError("in the fork")
+    elif status:
+        sys.exit(status)
+
+@tasks.task(queue="q")
+def echo(text: str) -> str:
+    return text[:100_000]
 
 @tasks.task(queue="q")
 def quick():
@@ -86,7 +107,7 @@ def freeze():
 @tasks.task(queue="q")
 def compute():
     note("compute")
-    ctypes.PyDLL(None).sleep(18)  # longer than a child may be frozen beside other jobs
+    ctypes.PyDLL(None).sleep(18)
     time.sleep(0.5)  # other work, during which the worker checks its leases
     if not current_job().stopped.is_set():
         note("computed")
@@ -97,17 +118,6 @@ def compute_in_steps():
     for _ in range(6):
         ctypes.PyDLL(None).sleep(3)
 
-@dataclasses.dataclass
-class KillsItsEncoder:
-    field: int
-
-    def __getattribute__(self, name):
-        return crash() if name == "field" else super().__getattribute__(name)
-
-@tasks.task(queue="q")
-def return_into_crash() -> KillsItsEncoder:
-    return KillsItsEncoder(1)
-
 @tasks.task(queue="q")
 def crash_after_fork():
     note("fork")
@@ -116,7 +126,6 @@ def crash_after_fork():
     if os.fork():
         os.wait()
         crash()
-    signal.alarm(2)  # ends the fork, which has returned from the task by then
 
 @tasks.task(queue="q")
 async def return_awaitable():
@@ -144,8 +153,16 @@ async def block_loop():
     note("block")
     wait_for("unblock")
 
+has_bystander = asyncio.Event()
+
+@tasks.task(queue="q")
+async def block_after_bystander():
+    await has_bystander.wait()
+    await block_loop()
+
 @tasks.task(queue="q")
 async def bystander():
+    has_bystander.set()
     note("bystander", attempt=current_job().attempt)
     while not os.path.exists("gate"):
         await asyncio.sleep(0.02)
@@ -285,7 +302,7 @@ class Stopping(Processes):
         worker.send_signal(signal.SIGUSR1)
         self.events("usr1", 2)
         worker.send_signal(signal.SIGINT)
-        self.await_log("running jobs: 1", 2)
+        self.await_log("running jobs: 2")
         self.write("gate")
         self.exits(worker, 0)
         self.broker.await_success("other")
@@ -383,7 +400,7 @@ class Stopping(Processes):
         self.enqueue("quick")
         self.events("quick")
         self.http("DELETE", "queues/q")
-        self.await_log("cannot work")
+        self.await_log("the worker of other is shutting down")
         time.sleep(1.5)  # signals within one second count as one
         worker.terminate()
         worker.send_signal(signal.SIGUSR1)
@@ -413,19 +430,32 @@ class Crashing(Processes):
         job = self.enqueue("crash")
         worker = self.worker()
         self.soon(lambda: self.client.job(job).state == "dead")
-        self.events("crash", 3)
+        self.assertEqual(len(self.events("crash", 3)), 3)
         self.enqueue("quick")
         self.events("quick")
         self.stop(worker)
 
-    def test_a_job_that_has_returned_counts_despite_a_crash(self):
-        self.client.declare("q", visibility=3600, keep_results=600)
-        job = self.enqueue("return_into_crash")
+    def test_a_crash_names_its_cause_and_follows_the_tasks_retries(self):
+        self.client.declare("q", visibility=3600, backoff=3600)
+        self.enqueue("hold", "other")
+        job = self.enqueue("segfault")
         worker = self.worker()
-        self.assertIn("before it stored the value", self.client.wait(job, timeout=60).result.value_error)
-        [guard] = re.findall(r"process (\d+) has started, to extend", self.log())
-        self.await_end_of({"pid": int(guard)})
-        self.assertNotIn("killing it", self.log())
+        self.assertIn("was killed by signal 11 (SIGSEGV)", self.broker.dead_letters("q", 1)[0].reason)
+        self.assertEqual(
+            [attempt.error.type for attempt in self.client.job(job).history.attempts], ["ProcessEnded"] * 2
+        )
+        self.assertRegex(self.log(), f"ERROR .* job {job} of task 'segfault' has failed .*SIGSEGV")
+        self.write("gate")
+        self.broker.await_success("other")
+        self.assertEqual(len(self.events("hold")), 1)
+        self.stop(worker)
+
+    def test_a_fork_exits_with_its_own_status(self):
+        for status in (0, 1, 3):
+            self.enqueue("fork", status=status)
+        worker = self.worker("--concurrency 3")
+        self.broker.await_success("q")
+        self.assertEqual(sorted(event["status"] for event in self.events("forked")), [0, 1, 3])
         self.stop(worker)
 
     def test_an_async_task_may_return_an_awaitable(self):
@@ -441,17 +471,6 @@ class Crashing(Processes):
         self.worker("", "web:tasks")
         self.events("quick", 2)
 
-    def test_a_guard_that_cannot_start_does_not_hold_up_a_shutdown(self):
-        self.write("slow.py", 'from app import *\nif os.path.exists("stuck"):\n    note("stuck")\n    wait_for("never")')
-        self.client.declare("q", visibility=3600, keep_results=600)
-        worker = self.worker("", "slow:tasks")
-        self.await_log("has started")
-        self.write("stuck")
-        self.enqueue("return_into_crash")
-        self.events("stuck", 2)
-        self.stop(worker)
-        self.assertIn("those jobs may run again", self.log())
-
     def test_the_return_of_a_fork_is_not_its_jobs_success(self):
         self.client.declare("q", visibility=6)
         self.enqueue("crash_after_fork")
@@ -463,8 +482,11 @@ class Crashing(Processes):
         worker = self.worker("--processes 2")
         self.await_log("has started", 2)
         self.write("app.py", "raise ImportError('half deployed')")
+        self.client.declare("q", backoff=3600, max_backoff=3600)
         self.enqueue("crash")
-        self.await_log("status 1; replacing it")
+        self.await_log("status 1, so jobs share the existing processes")
+        self.enqueue("quick")
+        self.events("quick")
         self.write("app.py", APPLICATION)
         self.await_log("has started", 3)
         self.stop(worker)
@@ -472,7 +494,7 @@ class Crashing(Processes):
     def test_sys_exit_is_an_ordinary_failure(self):
         self.client.declare("q", max_deliveries=1)
         self.enqueue("hold", "other")
-        worker = self.worker()
+        worker = self.worker("--concurrency 4")
         [holding] = self.events("hold")
         self.enqueue("leave")
         self.enqueue("leave_in_subtask")
@@ -487,7 +509,7 @@ class Crashing(Processes):
     def test_a_suspect_crashes_only_a_process_of_its_own(self):
         self.client.declare("q", max_deliveries=3, visibility=2, backoff=0.01)
         job = self.enqueue("crash")
-        worker = self.worker()
+        worker = self.worker("--concurrency 2")
         self.events("crash", 3)  # it is a suspect after two crashes
         self.enqueue("hold", "other")
         [holding] = self.events("hold")
@@ -517,7 +539,7 @@ class Crashing(Processes):
     def test_a_long_suspect_pauses_no_other_job_and_survives_a_shutdown(self):
         self.client.declare("q", visibility=2, backoff=0.01)
         self.enqueue("hold")
-        worker = self.worker()
+        worker = self.worker("--concurrency 2")
         for count in (1, 2):
             os.kill(self.events("hold", count)[-1]["pid"], signal.SIGKILL)
         alone = self.events("hold", 3)[-1]
@@ -532,24 +554,47 @@ class Crashing(Processes):
 
 
 class Retiring(Processes):
-    def test_only_at_the_limit_is_the_oldest_process_interrupted(self):
+    def test_a_job_keeps_its_place_in_a_retiring_process(self):
         for _ in range(3):
             self.enqueue("grow")
+        self.client.declare("q", max_deliveries=1)
         self.worker("--max-memory 150MiB --freeze-timeout 3s")
-        oldest = self.events("grow", 3)[0]
-        self.await_log("still waits for these jobs: q:0:", 3)
-        self.enqueue("quick")
+        self.await_log("exceeds --max-memory")
+        self.enqueue("quick", "other")
         self.events("quick")
-        self.assertNotIn("is interrupted", self.log())
-        self.enqueue("grow")
-        self.await_log(f"worker process {oldest['pid']} is interrupted")
-        self.await_end_of(oldest)
+        self.assertEqual(len(self.events("grow")), 1)
+        self.write("gate")
+        self.broker.dead_letters("q", 3)
+        self.assertEqual(len({event["pid"] for event in self.events("grow")}), 3)
 
-    def test_the_process_limit_is_logged(self):
-        for _ in range(4):
+    def test_at_its_bound_only_that_queue_waits(self):
+        self.client.declare("q", max_deliveries=1)
+        self.worker("--max-memory 150MiB --concurrency 8 --freeze-timeout 3s")
+        for count in (1, 2, 3, 4):
             self.enqueue("grow")
-        self.worker("--max-memory 150MiB")
-        self.await_log("only 0 of 1 worker processes are taking jobs: no replacement can start")
+            self.await_log("exceeds --max-memory", count)
+        self.enqueue("grow")
+        self.await_log('queue "q" waits, because its jobs are in 4 processes')
+        self.enqueue("quick", "other")
+        self.events("quick")
+        self.assertEqual(len(self.events("grow")), 4)
+        self.write("gate")
+        self.broker.dead_letters("q", 5)
+        self.assertEqual(len(self.events("grow")), 5)
+
+    def test_an_extra_process_exits_when_it_is_idle(self):
+        self.write(
+            "impatient.py",
+            "import runpy, fanfold._pool; fanfold._pool.IDLE_FOR = 1; runpy.run_module('fanfold', run_name='__main__')",
+        )
+        self.enqueue("hold")
+        self.enqueue("hold", "other")
+        self.start("impatient.py", "worker", "app:tasks")
+        children = self.events("hold", 2)
+        self.write("gate")
+        self.soon(lambda: sum(is_running(child["pid"]) for child in children) == 1)
+        self.enqueue("quick")
+        self.assertIn(self.events("quick")[0]["pid"], [child["pid"] for child in children])
 
     def test_a_process_is_replaced_after_a_number_of_tasks(self):
         for _ in range(6):
@@ -562,19 +607,18 @@ class Retiring(Processes):
         self.assertNotIn("replacing", self.log())
 
     def test_routine_replacement_interrupts_no_job(self):
-        self.worker("--max-tasks-per-child 1 --freeze-timeout 2s")
+        self.worker("--max-tasks-per-child 1 --concurrency 4 --freeze-timeout 3s")
         for count in (1, 2, 3):
             self.enqueue("hold", "other")
             self.events("hold", count)
             self.enqueue("quick")
             self.await_log("has started", count + 1)
-        self.await_log("still waits for these jobs", 3)
         for count in (4, 5):
             self.enqueue("quick")
             self.await_log("has started", count + 1)
         self.write("gate")
-        self.events("held", 3)
-        self.assertNotIn("is interrupted", self.log())
+        self.broker.await_success("other")
+        self.assertEqual(len(self.events("hold")), 3)
 
     def test_a_job_that_overruns_and_finishes_counts(self):
         self.client.declare("q", max_running_time=1)
@@ -597,13 +641,26 @@ class Retiring(Processes):
         self.await_end_of(grown)
         self.stop(worker)
 
-    def test_a_hanging_job_ends_after_the_other_jobs(self):
+    def test_a_time_limit_kills_only_the_guilty_job(self):
         self.client.declare("q", max_deliveries=1, max_running_time=1)
         self.enqueue("hold", "other")
         worker = self.worker()
         [holding] = self.events("hold")
+        job = self.enqueue("hold", gate="never")
+        self.soon(lambda: self.client.job(job).state == "dead")
+        self.assertFalse(is_running(self.events("hold", 2)[1]["pid"]))
+        self.assertEqual(self.client.job(job).history.attempts[-1].outcome, "timed_out")
+        self.write("gate")
+        self.assertEqual([event["pid"] for event in self.events("held")], [holding["pid"]])
+        self.stop(worker)
+
+    def test_a_hanging_job_ends_after_the_other_jobs(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=1, visibility=2)
+        self.enqueue("hold", "other")
+        worker = self.worker("--concurrency 2")
+        [holding] = self.events("hold")
         self.enqueue("hold", gate="never")
-        self.events("hold", 2)
+        self.await_log("gets no more jobs")
         self.enqueue("quick")
         self.assertNotEqual(self.events("quick")[0]["pid"], holding["pid"])
         self.write("gate")
@@ -612,16 +669,28 @@ class Retiring(Processes):
         self.broker.await_success("other")
         self.stop(worker)
 
-    def test_a_hanging_job_does_not_restart_a_long_one(self):
-        self.client.declare("q", max_deliveries=1, max_running_time=1)
-        name = self.enqueue("hold", "other")
-        self.worker("--freeze-timeout 3s")
-        [waiting] = self.events("hold")
-        self.enqueue("hold", gate="never")
-        self.await_log(f"still waits for these jobs: {name}")
+    def test_hanging_jobs_do_not_restart_long_ones(self):
+        self.client.declare("q", max_deliveries=1, max_running_time=1, visibility=2)
+        self.worker("--concurrency 4 --freeze-timeout 3s")
+        for count in (1, 2):
+            self.enqueue("hold", "other")
+            self.events("hold", 2 * count - 1)
+            self.enqueue("hold", gate="never")
+            self.await_log("gets no more jobs", count)
         self.write("gate")
         self.broker.await_success("other")
-        self.assertEqual([event["pid"] for event in self.events("held")], [waiting["pid"]])
+        self.assertEqual(len(self.events("hold")), 4)
+
+    def test_a_job_that_hangs_beside_another_and_then_finishes_counts(self):
+        self.client.declare("q", max_running_time=1, visibility=2, backoff=3600, max_backoff=3600)
+        self.enqueue("hold", "other")
+        self.worker("--concurrency 2")
+        self.events("hold")
+        job = self.enqueue("hold", gate="late")
+        self.await_log("gets no more jobs")
+        self.soon(lambda: self.client.job(job).state == "delayed")
+        self.write("late")
+        self.broker.await_success("q")
 
     def test_the_log_survives_the_logging_configuration(self):
         self.write("app.py", APPLICATION + "import logging.config; logging.config.dictConfig({'version': 1})")
@@ -651,12 +720,11 @@ class Freezing(Processes):
         self.replaced("hang_in_thread", "thread")
 
     def test_a_blocked_loop_costs_other_jobs_no_attempt(self):
-        self.client.declare("q", max_deliveries=1, max_running_time=2, visibility=9)
+        self.client.declare("q", max_deliveries=1, max_running_time=4, visibility=9)
         self.client.declare("other", max_running_time=4, visibility=18)
         job = self.enqueue("bystander", "other")
-        self.worker()
-        self.events("bystander")
-        self.enqueue("block_loop")
+        self.enqueue("block_after_bystander")
+        self.worker("--concurrency 2")
         [blocked] = self.events("block")
         self.write("gate")
         self.await_end_of(blocked)
@@ -666,10 +734,12 @@ class Freezing(Processes):
     def test_a_long_task_may_block_the_loop(self):
         self.client.declare("other", visibility=3)
         self.enqueue("bystander", "other")
-        self.worker()
-        self.events("bystander")
+        self.worker("--concurrency 2")
+        [bystander] = self.events("bystander")
         self.enqueue("block_loop")
-        self.await_log("blocks the event loop")
+        self.assertEqual(self.events("block")[0]["pid"], bystander["pid"])
+        self.enqueue("neighbour")  # it takes longer than the bystander's visibility timeout
+        self.events("neighbour")
         self.write("gate")
         self.write("unblock")
         self.broker.await_success("q")
@@ -680,31 +750,28 @@ class Freezing(Processes):
         self.client.declare("q", visibility=3600)
         self.replaced("block_loop", "block", "--freeze-timeout 5s")
 
-    def test_a_frozen_child_is_replaced_and_may_still_finish_its_job(self):
-        self.client.declare("q", visibility=3600)
+    def test_a_frozen_child_gets_no_jobs_and_may_still_finish_its_own(self):
+        self.client.declare("q", visibility=2)
         self.enqueue("hold")
-        worker = self.worker()
+        worker = self.worker("--concurrency 2")
         [frozen] = self.events("hold")
         os.kill(frozen["pid"], signal.SIGSTOP)
         self.await_log("has started", 2)
-        self.enqueue("quick", "other")
-        self.events("quick")
+        self.enqueue("neighbour", "other")
+        self.events("neighbour")
         os.kill(frozen["pid"], signal.SIGCONT)
         self.write("gate")
-        self.await_end_of(frozen)
         self.broker.await_success("q")
         self.assertEqual(len(self.events("hold")), 1)
         self.stop(worker)
 
-    def test_a_long_call_that_holds_the_gil_completes_no_job_twice(self):
-        self.client.declare("q", visibility=12)
+    def test_a_job_may_hold_the_gil_beyond_its_visibility_timeout(self):
+        self.client.declare("q", visibility=3)
         self.enqueue("compute")
         self.worker()
-        self.events("compute", 2)
-        self.events("compute", 3)
         self.events("computed")
         self.broker.await_success("q")
-        self.assertEqual(len(self.events("computed")), 1)
+        self.assertEqual(len(self.events("compute")), 1)
 
     def test_a_job_that_has_succeeded_in_a_frozen_child_counts_despite_the_kill(self):
         self.client.declare("q", visibility=3600, max_running_time=5, keep_results=600)
@@ -714,7 +781,7 @@ class Freezing(Processes):
         self.events("armed")
         self.write("gate")
         self.await_end_of(self.events("last")[0])
-        self.assertIn("frozen beyond the maximum running time", self.log())
+        self.assertIn("is stalled beyond its maximum running time", self.log())
         self.assertEqual(self.client.wait(job, timeout=10).result.value, {"text": "caf\xe9"})
 
     def acknowledges_despite_a_blocked_loop(self, application):
@@ -739,16 +806,12 @@ class Freezing(Processes):
         self.broker.await_success("q")
         self.assertEqual(len(self.events("steps")), 1)
 
-    def test_a_call_may_hold_the_gil_for_its_own_visibility_timeout(self):
-        self.client.declare("q", visibility=60)
-        self.client.declare("other", visibility=12)
+    def test_a_call_that_holds_the_gil_costs_its_neighbour_no_lease(self):
+        self.client.declare("other", visibility=3)
         self.enqueue("hold", "other")
-        self.worker()
+        self.worker("--concurrency 2")
         self.events("hold")
         self.enqueue("compute")
-        self.await_log("to extend the leases")
-        for guard in re.findall(r"process (\d+) has started, to extend", self.log()):
-            os.kill(int(guard), signal.SIGTERM)  # as systemd does to all processes of a service
         self.events("computed")
         self.write("gate")
         self.broker.await_success("q")
@@ -756,7 +819,7 @@ class Freezing(Processes):
         self.assertEqual([len(self.events(name)) for name in ("compute", "hold", "held")], [1, 1, 1])
 
     def test_frozen_children_make_room_for_their_replacements(self):
-        self.client.declare("q", max_deliveries=1, visibility=2)
+        self.client.declare("q", max_deliveries=1, max_running_time=1)
         for _ in range(4):
             self.enqueue("freeze")
         self.worker()
@@ -764,3 +827,129 @@ class Freezing(Processes):
             self.await_end_of(frozen)
         self.enqueue("quick", "other")
         self.events("quick")
+
+
+class Pooling(Processes):
+    def test_each_job_has_its_own_process(self):
+        for queue in ("q", "other"):
+            for _ in range(3):
+                self.enqueue("hold", queue)
+        worker = self.worker("--processes 2")
+        self.assertEqual(len({event["pid"] for event in self.events("hold", 4)}), 4)
+        self.assertEqual([self.client.depth(queue).ready for queue in ("q", "other")], [1, 1])
+        self.write("gate")
+        self.events("held", 6)
+        self.stop(worker)
+
+    def test_large_jobs_and_results_pass_the_pipes(self):
+        self.client.declare("q", keep_results=600)
+        texts = [f"{number}\n\xe9" * 90_000 for number in range(8)]
+        jobs = [self.enqueue("echo", text=text) for text in texts]
+        self.worker("--concurrency 8")
+        for job, text in zip(jobs, texts, strict=True):
+            self.assertTrue(self.client.wait(job, timeout=60).result.value == text[:100_000])
+
+    def test_an_application_that_opens_a_port_shares_one_process(self):
+        with socket.socket() as free:
+            free.bind(("127.0.0.1", 0))
+            port = free.getsockname()[1]
+        self.write("app.py", APPLICATION + f"import socket; server = socket.create_server(('127.0.0.1', {port}))")
+        self.client.declare("q", max_deliveries=1)
+        self.enqueue("hold", "other")
+        self.enqueue("hold")
+        worker = self.worker()
+        self.assertEqual(len({event["pid"] for event in self.events("hold", 2)}), 1)
+        self.events("import", 3)  # it has tried again
+        self.write("gate")
+        self.events("held", 2)
+        self.enqueue("crash")
+        self.events("crash")
+        self.enqueue("quick", "other")
+        self.events("quick")
+        self.stop(worker)
+        self.assertEqual(self.log().count("jobs share the existing processes"), 1)
+        self.assertEqual(self.log().count("Address already in use"), 1)
+
+    def test_a_worker_whose_files_were_deleted_exits(self):
+        self.write("release/app.py", APPLICATION)
+        self.enqueue("hold", "other")
+        worker = self.worker("", "release.app:tasks")
+        self.events("hold")
+        shutil.rmtree(self.dir / "release")
+        self.enqueue("quick")
+        self.await_log("files have been deleted")
+        self.write("gate")
+        self.exits(worker, 1)
+        self.broker.await_success("other")
+
+
+SECURED_APPLICATION = """
+import pathlib, socket, ssl, tempfile
+
+def secret():
+    note("secret")
+    return pathlib.Path("password").read_text()
+
+def from_temporary_file():
+    with tempfile.NamedTemporaryFile() as file:
+        file.write(pathlib.Path("data/security/ca.crt").read_bytes())
+        file.flush()
+        return ssl.create_default_context(cafile=file.name)
+
+tasks = Tasks(Fanfold(os.environ["QUEUE_URL"], user="admin", %s))
+"""
+
+
+class Connecting(Processes):
+    def setUp(self):
+        super().setUp()
+        self.write("password", "the first password")
+        listeners = ["--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"]
+        security = ["--secure", "--admin-password-file", "password"]
+        https = ["--set=http.ssl.keystore.location=data/security/server.pem", "--set=http.login.required=true"]
+        self.start("serve", "--data-dir", "data", *listeners, *security, *https, program=BINARY)
+        self.await_log("Ctrl-C")
+        self.broker.url = re.findall(r"(https:\S+)/metrics", self.log())[0]
+        self.address = re.findall(r"Kafka.*?(127\.0\.0\.1:\d+)", self.log())[0]
+        tls = ssl.create_default_context(cafile=self.dir / "data/security/ca.crt")
+        self.client = Fanfold(self.broker.url, user="admin", password_file=self.dir / "password", tls=tls)
+        self.addCleanup(self.client.close)
+
+    def work_with(self, options):
+        self.write("app.py", re.sub(r"(?m)^tasks = .*", lambda _: SECURED_APPLICATION % options, APPLICATION))
+        return self.worker()
+
+    def test_only_children_import_the_application(self):
+        self.enqueue("quick")
+        worker = self.work_with(
+            'password_file="password", tls=ssl.create_default_context(cafile="data/security/ca.crt")'
+        )
+        self.events("quick")
+        self.assertEqual(len(self.events("import")), 1)
+        self.stop(worker)
+
+    def test_a_context_that_cannot_be_rebuilt_is_imported(self):
+        self.enqueue("quick")
+        worker = self.work_with("password=secret, tls=from_temporary_file()")
+        self.events("quick")
+        self.assertIn(worker.pid, [event["pid"] for event in self.events("import")])
+        self.stop(worker)
+
+    def test_the_holder_trusts_no_more_than_the_application(self):
+        self.exits(self.work_with("password=secret, tls=ssl.create_default_context()"), 1, "CERTIFICATE_VERIFY_FAILED")
+
+    def test_a_new_password_arrives_although_the_only_child_is_frozen(self):
+        self.client.declare("q", visibility=12)
+        job = self.enqueue("hold")
+        worker = self.work_with('password=secret, tls=ssl.create_default_context(cafile="data/security/ca.crt")')
+        [frozen] = self.events("hold")
+        os.kill(frozen["pid"], signal.SIGSTOP)
+        login = f"-b {self.address} --login admin --password-file password --tls-ca data/security/ca.crt"
+        change = f"printf 'the second password' >new && '{BINARY}' user password admin {login} <new && mv new password"
+        self.exits(self.start("-c", change, program="sh"), 0)
+        self.soon(lambda: any(event["pid"] != frozen["pid"] for event in self.events("secret")))
+        os.kill(frozen["pid"], signal.SIGCONT)
+        self.write("gate")
+        self.soon(lambda: self.client.job(job).state == "finished")
+        self.assertEqual(len(self.events("hold")), 1)
+        self.assertNotIn(worker.pid, [event["pid"] for event in self.events("secret")])

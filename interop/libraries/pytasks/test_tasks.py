@@ -11,7 +11,15 @@ from datetime import date
 from unittest import mock
 
 import psycopg
-from fanfold import AsyncFanfold, Fanfold, FanfoldError, Tasks, UnknownTask, current_job
+from fanfold import (
+    AsyncFanfold,
+    Fanfold,
+    FanfoldError,
+    RetryAfter,
+    Tasks,
+    UnknownTask,
+    current_job,
+)
 from pydantic import BaseModel
 from rig import BINARY, LIMIT, Rig
 
@@ -253,6 +261,46 @@ class OwnSettings(InProcess):
         self.assertIn("crashed or timed out", self.broker.dead_letters("q", 1)[0].reason)
         self.assertEqual(self.ran, [2])
 
+    def test_without_auto_retry_only_retry_after_retries(self):
+        failures = []
+        tasks = Tasks(
+            self.client,
+            queues={"q": {"backoff": 0.01, "max_running_time": 1}},
+            on_failure=lambda job, error: failures.append((job.arguments, type(error).__name__)),
+        )
+
+        @tasks.task(queue="q", auto_retry=False)
+        def send(due: date):
+            raise RetryAfter(0) if current_job().attempt < 3 else KeyError("no such address")
+
+        @tasks.task(queue="q", auto_retry=False)
+        def slow():
+            self.ran.append(current_job().attempt)
+            current_job().stopped.wait(LIMIT)
+
+        send.enqueue(DAY)
+        self.work(tasks)
+        self.assertIn("no such address", self.broker.dead_letters("q", 1)[0].reason)
+        self.assertEqual(failures, [({"due": DAY}, kind) for kind in ("RetryAfter", "RetryAfter", "KeyError")])
+        slow.enqueue()
+        self.assertIn("auto_retry is off", "".join(letter.reason for letter in self.broker.dead_letters("q", 2)))
+        self.assertEqual(self.ran, [1])
+
+    def test_retry_after_is_an_error_only_at_the_last_attempt(self):
+        tasks = Tasks(self.client, queues={"two": {"max_deliveries": 2}, "three": {"max_deliveries": 3}})
+
+        def later():
+            raise RetryAfter(0.01)
+
+        for queue, own in [("two", {}), ("three", {}), ("many", {"max_attempts": 2})]:
+            tasks.task(queue=queue, name=queue, **own)(later).enqueue()
+        with self.assertLogs("fanfold", logging.WARNING) as logs:
+            self.work(tasks)
+            self.soon(lambda: sum("has failed" in line for line in logs.output) == 7)
+        for task, attempts in [("two", 2), ("three", 3), ("many", 2)]:
+            levels = [line.partition(":")[0] for line in logs.output if f"of task '{task}'" in line]
+            self.assertEqual(levels, ["WARNING"] * (attempts - 1) + ["ERROR"])
+
     def test_a_call_chooses_its_queue(self):
         tasks, bill = self.application(extra_queues=["bulk"])
         self.assertRaisesRegex(ValueError, "extra_queues", bill.using(queue="blk").enqueue, DAY)
@@ -284,6 +332,7 @@ class Guide(Rig):
             "shop/reports.py",
             "test_jobs.py",
             "test_running.py",
+            "test_eager.py",
         ):
             self.exits(self.start(program), 0)
         self.assertIn("sending Reminder", self.log())

@@ -11,7 +11,7 @@ from typing import Any
 
 import psycopg
 import sentry_sdk
-from fanfold import Fanfold, Reject, Snooze, Tasks, current_job
+from fanfold import Fanfold, Reject, RetryAfter, Snooze, Tasks, current_job
 from opentelemetry import trace
 from opentelemetry.instrumentation.aiohttp_client import AioHttpClientInstrumentor
 from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
@@ -27,6 +27,23 @@ PROVIDER.add_span_processor(SimpleSpanProcessor(EXPORTER))
 trace.set_tracer_provider(PROVIDER)
 AioHttpClientInstrumentor().instrument()
 TRACER = trace.get_tracer("test")
+
+BROKEN_TRACING = """
+import os
+os.environ["OTEL_PROPAGATORS"] = "tracecontext,not-installed"
+from fanfold import Fanfold, Tasks
+from opentelemetry import trace
+from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
+
+class Broken(SpanProcessor):
+    def on_start(self, span, parent_context=None):
+        raise ConnectionError("no collector")
+
+trace.set_tracer_provider(TracerProvider())
+trace.get_tracer_provider().add_span_processor(Broken())
+tasks = Tasks(Fanfold(os.environ["QUEUE_URL"]))
+send = tasks.task(queue="q", name="send")(lambda: None)
+"""
 
 
 def current_trace() -> str:
@@ -88,6 +105,15 @@ class Traces(Working):
             {"fanfold.task": "fail", "error.type": "KeyError"}.items(), dict(span.attributes or {}).items()
         )
 
+    def test_broken_tracing_fails_no_job(self) -> None:
+        self.write("app.py", BROKEN_TRACING)
+        self.exits(self.start("-c", "import app; app.send.enqueue(); app.send.enqueue()"), 0)
+        worker = self.start("-m", "fanfold", "worker", "app:tasks")
+        self.broker.await_success("q")
+        self.stop(worker)
+        for step in ("load its propagators", "start a span"):
+            self.assertEqual(self.log().count(f"tracing cannot {step}"), 2, self.log())  # once in each program
+
     def test_the_trace_passes_through_the_outbox(self) -> None:
         database = os.environ["DATABASE_URL"]
         table = f"outbox_{secrets.token_hex(4)}"
@@ -121,9 +147,9 @@ class Sentry(Working):
         sentry_sdk.set_tag("service", "shop")
         tasks = Tasks(self.client, on_failure=names["report"], queues={"slow": {"max_running_time": 1}})
 
-        errors = [Snooze(0.01), KeyError("tray"), KeyError("tray")]
+        errors = [Snooze(0.01), RetryAfter(0.01), KeyError("tray"), KeyError("tray")]
 
-        @tasks.task(queue="q", max_attempts=2, backoff=0.01)
+        @tasks.task(queue="q", max_attempts=3, backoff=0.01)
         def flaky() -> None:
             raise errors.pop(0)
 

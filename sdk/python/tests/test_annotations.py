@@ -101,7 +101,7 @@ class PostponedAnnotations(unittest.TestCase):
         job = make_job(b"")
         job.value = json.dumps(calls[0].arguments).encode()
         job.headers = {"fanfold.task": name}
-        value = copy_context().run(tasks._handlers(None)["q"], job)
+        value = copy_context().run(tasks._application(None).handler, job)
         return value, task._returns().decode(json.loads(json.dumps(task._returns().encode(value))))
 
     def define(self, name: str) -> Tasks:
@@ -124,7 +124,7 @@ class PostponedAnnotations(unittest.TestCase):
             text = f'task "{name}": argument "x": .*\'Logger\' is not defined; .* at run time'
             with self.subTest(name):
                 self.assertRaisesRegex(NameError, text, tasks._tasks[name].prepare, DAY, None)
-                self.assertRaisesRegex(NameError, text, tasks._handlers, None)
+                self.assertRaisesRegex(NameError, text, tasks._application, None)
 
     def test_a_type_may_be_defined_after_its_task(self) -> None:
         tasks = self.define("takes_later")

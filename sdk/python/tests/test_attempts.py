@@ -20,7 +20,7 @@ class PaperError(Exception):
     pass
 
 
-@patch("fanfold._worker.START_WITHIN", LIMIT)
+@patch("fanfold._local_worker.START_WITHIN", LIMIT)
 class AttemptsTest(FakeNodes):
     def setUp(self):
         self.ended = threading.Event()  # releases the handlers that hang

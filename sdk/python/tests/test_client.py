@@ -179,7 +179,7 @@ queue.publish("q", 2)
         self.assertEqual(seen[0], seen[1])
         self.assertEqual(self.first("snooze")["delay"], "0ms")
 
-    @patch("fanfold._worker.STUCK_AFTER", 0)
+    @patch("fanfold._local_worker.STUCK_AFTER", 0)
     @patch("fanfold._worker.STOP_WITHIN", 0)
     @patch("fanfold._leases.EXTEND_WITHIN", 0)
     def test_a_worker_whose_handlers_are_all_stuck_ends(self):

@@ -9,7 +9,7 @@ from fakes import LIMIT, Broker, FakeNodes, job, marked, problem, soon, taken
 SHORT_MS = 500
 
 
-@patch("fanfold._worker.START_WITHIN", LIMIT)
+@patch("fanfold._local_worker.START_WITHIN", LIMIT)
 class PauseTest(FakeNodes):
     def setUp(self):
         self.events = []

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from fakes import LIMIT, Broker, FakeNodes, job, marked, problem, refusing, soon, taken
 
-from fanfold._worker import current_worker
+from fanfold._handlers import current_worker
 
 
 def await_stop_unseen(delivery):
@@ -22,7 +22,7 @@ def refusing_acks_of(receipt, code):
     return respond
 
 
-@patch("fanfold._worker.START_WITHIN", LIMIT)
+@patch("fanfold._local_worker.START_WITHIN", LIMIT)
 class LateAckTest(FakeNodes):
     def answers_after(self, code, handler):
         """Returns the acks and the number of nacks for a job whose extension is refused with a code."""
@@ -57,7 +57,7 @@ class LateAckTest(FakeNodes):
 
         self.assertEqual(self.answers_after("lease_ended", block), (["a"], 0))
 
-    @patch("fanfold._worker.STUCK_AFTER", 0)
+    @patch("fanfold._local_worker.STUCK_AFTER", 0)
     def test_a_handler_that_can_still_be_acked_is_not_stuck(self):
         def handle(delivery):
             await_stop_unseen(delivery)

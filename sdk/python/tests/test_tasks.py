@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
+from http import HTTPStatus
 from typing import Annotated, Any, Literal, NewType, TypedDict
 from uuid import UUID
 
@@ -47,6 +48,13 @@ class Price(TypedDict):
 class Account(BaseModel):
     opened: date
     password: SecretStr | None = None
+
+
+class Markup(str):
+    """Like Django's SafeString."""
+
+    def __str__(self):
+        return self
 
 
 DAY = date(2027, 1, 31)
@@ -114,6 +122,10 @@ class ArgumentTests(unittest.TestCase):
             with self.subTest(hint):
                 self.assertEqual(Arguments(function_of(hint)).encode((value,), {})[0], {"x": encoded})
                 self.assertEqual(repr(decoded(hint, encoded)), repr(value))
+
+    def test_subclasses_of_json_scalars_need_no_annotation(self):
+        encoded, _ = Arguments(function_of(Any)).encode(([Markup("<b>"), HTTPStatus.OK],), {})
+        self.assertEqual([(type(value), value) for value in encoded["x"]], [(str, "<b>"), (int, 200)])
 
     def test_other_values_are_refused(self):
         for hint, value, text in REFUSED:
@@ -271,6 +283,35 @@ class RunTasksTest(unittest.TestCase):
     def test_a_failure_reaches_the_test(self) -> None:
         with self.assertRaises(ZeroDivisionError), run_tasks(self.tasks):
             self.outer.enqueue([])
+
+    def test_in_eager_mode_each_enqueue_runs_its_task(self) -> None:
+        self.tasks.eager = True
+        self.outer.enqueue([7])
+        self.assertEqual(self.seen, ["outer", "inner", (7,)])
+        self.assertRaises(ZeroDivisionError, self.outer.enqueue_tx, None, [])
+
+        @self.tasks.task(queue="q")
+        async def tomorrow(day: date) -> date:
+            return date.fromordinal(day.toordinal() + 1)
+
+        async def in_async_code() -> list[date]:
+            handles = [tomorrow.enqueue(DAY), await tomorrow.enqueue_async(DAY)]
+            return [await handle.result_async() for handle in handles]
+
+        self.assertEqual(asyncio.run(in_async_code()), [date(2027, 2, 1)] * 2)
+        self.assertEqual(tomorrow.from_ref(tomorrow.enqueue(DAY).ref).result(), date(2027, 2, 1))
+        with record_tasks(self.tasks) as calls:
+            self.outer.enqueue([])
+        self.assertEqual(len(calls), 1)
+
+    def test_eager_mode_reports_what_it_cannot_run(self) -> None:
+        tasks = Tasks(Fanfold("http://127.0.0.1:1"), eager=True)
+        remote = tasks.remote(queue="q")(send)
+        with self.assertLogs("fanfold") as logs:
+            self.assertRaisesRegex(FanfoldError, "without a result", remote.enqueue("ada").result)
+            self.assertEqual(tasks.declare_schedule("daily", remote.prepare("ada"), every=86400).state, "held")
+        self.assertEqual(len(logs.output), 2)
+        self.assertRaisesRegex(TypeError, "True or False", Tasks, Fanfold(), eager="0")
 
     def test_celerys_names_lead_to_the_equivalent(self) -> None:
         self.assertRaisesRegex(AttributeError, "enqueue", getattr, self.outer, "delay")

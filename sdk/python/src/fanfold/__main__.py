@@ -5,11 +5,12 @@ import importlib
 import sys
 from functools import partial
 
-from ._command import Work, add_worker_arguments, run_worker
+from ._application import Application
+from ._command import add_worker_arguments, run_worker
 from ._tasks import Tasks, loading_application
 
 
-def _load(options: argparse.Namespace) -> Work:
+def _load(options: argparse.Namespace) -> Application:
     module, _, name = options.application.partition(":")
     loading_application.set(True)
     tasks = getattr(importlib.import_module(module), name, None)
@@ -19,10 +20,9 @@ def _load(options: argparse.Namespace) -> Work:
     if not isinstance(tasks, Tasks):
         sys.exit(f"{options.application} is not a Tasks object; write MODULE:NAME, such as shop.jobs:tasks")
     try:
-        tasks._handlers(options.queues)
+        return tasks._application(options.queues)
     except ValueError as error:
         sys.exit(f"{options.application}: {error}")
-    return partial(tasks.work_async, options.queues, concurrency=options.concurrency, grace=options.grace)
 
 
 def main() -> int:
@@ -32,7 +32,7 @@ def main() -> int:
     worker.add_argument("application", metavar="MODULE:NAME", help="the Tasks object, such as shop.jobs:tasks")
     add_worker_arguments(worker)
     options = parser.parse_args()
-    return run_worker(options, partial(_load, options))
+    return run_worker(options, partial(_load, options), options.application.partition(":")[0])
 
 
 if __name__ == "__main__":

@@ -72,8 +72,12 @@ def _untyped(value: Any) -> Any:
     """Without an annotation, only JSON's own types arrive unchanged."""
     if value is None or type(value) in (str, int, bool):
         return value
-    if type(value) is float:
-        return _float(value)
+    if isinstance(value, str):  # a subclass, such as a rendered Django template, arrives as an equal str
+        return str.__str__(value)
+    if isinstance(value, int):
+        return int.__int__(value)
+    if isinstance(value, float):
+        return _float(float.__float__(value))
     if type(value) is list:
         return [_at(index, _untyped, item) for index, item in enumerate(value)]
     if type(value) is dict:

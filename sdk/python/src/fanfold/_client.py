@@ -16,6 +16,7 @@ from ._background import WAKE_EVERY, submit
 from ._declare import declare
 from ._history import JobInfo, job_info_of
 from ._job import Job
+from ._local_worker import LocalWorker
 from ._message import Message, check_encode, encode_message, message_of
 from ._middleware import is_async
 from ._options import Encode, PublishOptions, QueueOptions, ScheduleOptions, SubscribeOptions, check_options
@@ -85,7 +86,7 @@ class _Client:
             tls=tls,
             timeout=seconds("timeout", timeout),
         )
-        self._traceparent = traceparent or (lambda: None)
+        self._traceparent = traceparent
         self._default_encode = check_encode(encode)
         self._sessions: dict[asyncio.AbstractEventLoop, Session] = {}
 
@@ -101,23 +102,25 @@ class _Client:
         return self._sessions[loop]
 
     def _encode(self, messages: Iterable[Message], encode: Encode | None = None) -> list[Pending]:
-        traceparent = self._traceparent()
-        trace = {"traceparent": traceparent} if traceparent else trace_headers()
+        trace = trace_headers(self._traceparent)
         return [Pending(encode_message(message, trace, encode or self._default_encode)) for message in messages]
 
     async def _work_async(
         self, topic: str, handler: Callable[[Any], object], batch_size: int | None, options: SubscribeOptions
     ) -> None:
         check_options(options, SubscribeOptions)
-        worker = Worker(self._session.transport, topic, handler, batch_size, asyncio.get_running_loop(), **options)
+        worker = LocalWorker(self._session.transport, topic, handler, batch_size, asyncio.get_running_loop(), **options)
         with on_signals(wanted=options.get("stop") is None):
-            done = _awaited(self._session.work(worker))
-            try:
-                while not done.done():
-                    await asyncio.wait([done], timeout=WAKE_EVERY)
-            finally:
-                worker.stop()
-                await done  # a second cancellation ends this wait, and the worker
+            await self._run_worker(worker)
+
+    async def _run_worker(self, worker: Worker) -> None:
+        done = _awaited(self._session.work(worker))
+        try:
+            while not done.done():
+                await asyncio.wait([done], timeout=WAKE_EVERY)
+        finally:
+            worker.stop()
+            await done  # a second cancellation ends this wait, and the worker
         if worker.failure:
             raise worker.failure
 
@@ -236,7 +239,7 @@ class Fanfold(_Client):
                 asyncio.run(self._work_async(topic, handler, batch_size, options))
                 return
             check_options(options, SubscribeOptions)
-            worker = Worker(self._session.transport, topic, handler, batch_size, None, **options)
+            worker = LocalWorker(self._session.transport, topic, handler, batch_size, None, **options)
             done = submit(self._session.work(worker))
             try:
                 while not done.done():

@@ -7,13 +7,11 @@ import math
 import os
 import re
 import sys
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
 
+from ._application import Application
 from ._log import log
-
-Work = Callable[[], Coroutine[Any, Any, None]]
 
 BYTES = {"MiB": 1 << 20, "GiB": 1 << 30, "MB": 10**6, "GB": 10**9}
 SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
@@ -35,13 +33,19 @@ def _count(most: int, text: str) -> int:
 def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--queue", action="append", dest="queues", metavar="NAME", help="work only on this queue; can be repeated")
-    add("--processes", type=partial(_count, 1000), default=1, metavar="N", help="worker processes (default: 1)")
+    add(
+        "--processes",
+        type=partial(_count, 1000),
+        default=1,
+        metavar="N",
+        help="processes to keep running; each queue runs this many times --concurrency jobs at a time (default: 1)",
+    )
     add(
         "--concurrency",
         type=partial(_count, 100_000),
         default=1,
         metavar="N",
-        help="jobs that each process runs at a time, for each queue (default: 1)",
+        help="jobs that share a process; more processes start when several queues need them (default: 1)",
     )
     add(
         "--max-memory",
@@ -74,7 +78,7 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
         type=partial(_quantity, SECONDS, 1, "a duration of at least 1s, such as 10m"),
         default=600,
         metavar="TIME",
-        help="end a process that is unresponsive for this long (default: 10m)",
+        help="end a job whose process or event loop is unresponsive for this long (default: 10m)",
     )
 
 
@@ -85,22 +89,35 @@ def _log_unless_configured() -> None:
         log.setLevel(log.level or logging.INFO)
 
 
-def run_worker(options: argparse.Namespace, load: Callable[[], Work]) -> int:
-    """Runs the parent or a child, and returns its exit status.
+def run_worker(options: argparse.Namespace, load: Callable[[], Application], module: str) -> int:
+    """Runs the holder or a child, and returns its exit status.
 
-    Only a child calls `load`, which imports and checks the application, and returns the function that works.
+    `load` imports and checks the application, which `module` is a part of. Normally only a child calls it.
     """
     if os.name != "posix":
         sys.exit("worker processes need Linux, macOS or another Unix system")
     # These modules can be imported only on Unix.
-    from ._child import WorkerProcess
-    from ._supervisor import PARENT_SOCKET, Supervisor
+    from ._child import TaskProcess
+    from ._children import CHILD_ARGUMENTS
+    from ._connection import recording_tls
+    from ._holder import Holder
+    from ._pipes import PROTOCOL
+    from ._pool import OTHER_VERSION
 
-    descriptors = os.environ.pop(PARENT_SOCKET, None)
-    if descriptors is None:
+    arguments = json.loads(os.environ.pop(CHILD_ARGUMENTS, "null"))
+    if arguments is None:
         _log_unless_configured()
-        return Supervisor(options.processes, options.max_isolated, options.grace, options.freeze_timeout).run()
-    process = WorkerProcess(options, **json.loads(descriptors))
-    work = load()
+        return Holder(options).run(load)
+    if arguments.get("protocol") != PROTOCOL:
+        print("the worker was started with another version of the fanfold package; restart it", file=sys.stderr)
+        return OTHER_VERSION
+    process = TaskProcess(arguments["orders"], arguments["reports"], options.max_memory)
+    try:
+        with recording_tls():
+            application = load()
+    except Exception:
+        if arguments["is_quiet"]:
+            return 1
+        raise
     _log_unless_configured()
-    return process.run(work)
+    return process.run(application, sys.modules[module].__file__ or sys.executable)

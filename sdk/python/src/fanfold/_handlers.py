@@ -7,14 +7,14 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import nullcontext
-from contextvars import Context
+from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from ._background import Mailbox, spawn
 from ._clock import monotonic
 from ._job import Job, choice_of, verdict_after_stop, verdict_of
-from ._leases import ACK, Lease, Verdict
+from ._leases import ACK, Failure, Lease, Verdict
 from ._log import log
 from ._middleware import check_middleware, is_async, run_async, run_plain
 from ._options import Decode, Middleware, OnFailure
@@ -23,6 +23,7 @@ from ._spans import processing
 from ._threads import Loop, start_thread
 from ._wire import leaves_of, text_of
 
+START_WITHIN = 1.0  # jobs go back if the program's loop is too blocked to start them in this time
 ASYNC_DECODE = "decode must be a plain function; do async work in the handler"
 RETURNED_AFTER_STOP = "job %s is not acknowledged, because its handler has seen job.stopped and may have returned early"
 
@@ -41,6 +42,32 @@ def _unwrapped(error: BaseException) -> BaseException:
     """A TaskGroup wraps the exceptions with which a handler chooses a verdict."""
     leaves = leaves_of(error)
     return leaves[0] if all(choice_of(leaf) for leaf in leaves) else error
+
+
+class Host(Protocol):
+    """What runs a handler: a subscription, or a child of the worker command."""
+
+    def note_wait(self, topic: str, group: str | None) -> None:
+        """Warns once if the queue for whose job a handler waits is the handler's own."""
+
+    def note_return(self, lease: Lease, value: object) -> None:
+        """Records that a task has returned, if nothing but the library's own cleanup follows."""
+
+
+current_worker: ContextVar[Host | None] = ContextVar("fanfold_worker", default=None)  # is set in handlers
+
+
+def note_return(lease: Lease, value: object) -> None:
+    if host := current_worker.get():
+        host.note_return(lease, value)
+
+
+def warn_of_wait(topic: str) -> None:
+    log.warning(
+        "a handler of %s waits for a job of its own queue, which deadlocks once all handlers wait; "
+        "put that job in another queue",
+        topic,
+    )
 
 
 class Call:
@@ -115,7 +142,9 @@ class Call:
         if not choice_of(error):
             self.ordinary_errors.add(lease)
         if choice_of(error) != "Snooze":
-            lease.failure = (text_of(error), None if choice_of(error) else error)
+            lease.failure = Failure(
+                text_of(error), None if choice_of(error) else error, choice_of(error) == "RetryAfter"
+            )
             self._report(lease, error)
 
     def _report(self, lease: Lease, error: BaseException) -> None:
@@ -196,7 +225,7 @@ async def _report_outcome(call: Call, work: Awaitable[object], outcome: Future[o
 
 
 class Handlers:
-    """Starts the calls of one worker. `loop` is the program's, if it has one. Each call gets a copy of `context`."""
+    """Starts the calls of one worker. `loop` is the program's, if it has one."""
 
     def __init__(
         self,
@@ -205,7 +234,7 @@ class Handlers:
         decode: Decode | None,
         middleware: Sequence[Middleware] | None,
         loop: asyncio.AbstractEventLoop | None,
-        context: Context,
+        host: Host,
         ended: Callable[[Call], None],
         on_failure: OnFailure | None,
     ) -> None:
@@ -222,7 +251,10 @@ class Handlers:
         self._loop = loop
         self._owns_loop = loop is None
         self._loop_lock = threading.Lock()
-        self._context = context
+        # As with any task or thread, only a task inherits context variables. Frameworks keep objects in them
+        # that threads must not share, such as a database session or a cache's socket.
+        self._context = copy_context() if is_async(handler) else Context()  # each call gets a copy
+        self._context.run(current_worker.set, host)
         self._scope = flask_scope()
         self.has_teardown = self._scope is not nullcontext  # Flask's teardown functions can still fail a job
         self._error_scope = sentry_scope()  # it also covers on_failure

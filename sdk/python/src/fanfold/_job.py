@@ -79,6 +79,8 @@ class Job(Generic[T]):
     traceparent: str | None
     headers: dict[str, str]
     """They can be passed on to a new job. Those of this single job, such as ce_id, are found only by name."""
+    arguments: dict[str, Any] | None = None
+    """The decoded arguments of a task by name, for `on_failure`. It is None until the worker has decoded them."""
     stopped: Stopped
     """A threading.Event that is set when the handler must stop. Once the handler has seen that, a return is no ack."""
     shutdown: Event
@@ -106,7 +108,7 @@ class Job(Generic[T]):
         self.data = _decode(self.value, decode or _decode_for(content_type))
         self.name = lease.name
         self.deliveries = taken["deliveries"]
-        self.attempt = taken.get("attempt") or self.deliveries
+        self.attempt = lease.attempt
         self.key = None if taken["key"] is None else bytes_of(taken, "key").decode(errors="replace")
         self.id = id_of(headers)
         self.traceparent = headers.get("traceparent")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import asdict
 from functools import partial
 from itertools import takewhile
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, Protocol
 
 from ._background import spawn
 from ._clock import monotonic
@@ -81,6 +81,22 @@ class Success(NamedTuple):
     result: Result | None
 
 
+class Failure(NamedTuple):
+    """A handler's error, for the log."""
+
+    text: str
+    trace: BaseException | None = None
+    asks_for_retry: bool = False  # it is a RetryAfter
+
+
+class OwnRetries(Protocol):
+    """The retry settings of a task."""
+
+    def is_last(self, attempt: int) -> bool: ...
+
+    def apply(self, attempt: int, failure: Verdict) -> Verdict: ...
+
+
 class Event(threading.Event):
     """An Event that is true only when it is set. A pickled copy is never set."""
 
@@ -123,14 +139,13 @@ class Lease:
         self.extend_at = sent_at + self.interval
         self.overruns_at = math.inf  # when the handler exceeds the maximum running time
         if not taken.get("run_alone"):
-            self._start_running_time()
-        self.is_suspect = False  # it is a marked job, and a handler has it
+            self.start_running_time()
+        self.is_last_attempt = bool(taken.get("last_attempt"))  # by the queue's limit
         self.attempts = 0  # extensions since the last confirmed one
         self.outcome: Verdict | None = None  # the handler's thread sets it, and the library's makes it the verdict
         self.verdict: Verdict | None = None
-        # The text and the traceback of the handler's error. They are logged once the verdict is final.
-        self.failure: tuple[str, BaseException | None] | None = None
-        self.own_retries: Callable[[int, Verdict], Verdict] | None = None  # changes the nack of a counted attempt
+        self.failure: Failure | None = None  # it is logged once the verdict is final
+        self.own_retries: OwnRetries | None = None  # they change the nack of a counted attempt
         self.stop_reason: FanfoldError | None = None
         self.stopped = Stopped()
         self.stopped_at = math.inf
@@ -138,10 +153,9 @@ class Lease:
         self.batched = False  # its handler has other jobs too
         self.report: Report | None = None  # extensions repeat it until the broker has responded
         self.repeats_ack = False  # it only carries the receipt of an earlier success
-        self.is_guarded = False  # the job belongs to a frozen process, which logs what becomes of it
-        self.frozen_for = 0.0  # for this part of the time since `confirmed_at`, a guard may have extended it
+        self.is_remote = False  # a child process runs the job, and logs its stop and its failure
         self.lost = False  # the broker has taken the job away, so it would refuse any answer but an ack
-        self._ended: FanfoldError | None = None  # why a broker or a shutdown has ended the job
+        self.end_reason: FanfoldError | None = None  # why a broker or a shutdown has ended the job
         self.is_copy = False  # it was pickled, as for a process pool, so the worker does not see its changes
 
     def __setstate__(self, state: Json) -> None:
@@ -153,17 +167,22 @@ class Lease:
         return names[-1] if names else None
 
     @property
+    def attempt(self) -> int:
+        attempt: int = self.taken.get("attempt") or self.taken["deliveries"]
+        return attempt
+
+    @property
     def given_up(self) -> FanfoldError | None:
         """Why the handler's result no longer counts, unless `may_ack_late` is true.
 
         A lease may survive an outage. A handler that never learns of the doubt does all its work, so that counts.
         """
-        return self._ended or (self.stop_reason if self.stopped.noticed else None)
+        return self.end_reason or (self.stop_reason if self.stopped.noticed else None)
 
     @property
     def may_ack_late(self) -> bool:
         """Whether the lease or the running time has ended, unseen by the handler, so that it does all its work."""
-        has_ended = self._ended is not None and self._ended.code in ("lease_ended", "ran_too_long")
+        has_ended = self.end_reason is not None and self.end_reason.code in ("lease_ended", "ran_too_long")
         return has_ended and not self.stopped.noticed
 
     @property
@@ -171,36 +190,43 @@ class Lease:
         """Whether the handler has only lost its lease, which is no sign that it hangs."""
         return self.may_ack_late and not self.ran_too_long
 
-    def begin_as_suspect(self) -> None:
-        """The broker counts a marked job's running time from its start, and any other job's from its take."""
-        self.is_suspect = True
-        self._start_running_time()
+    def start_running_time(self) -> None:
+        """Plans an extension for the end of the maximum running time. The broker refuses it, unless that was raised.
 
-    def _start_running_time(self) -> None:
-        """Plans an extension for the end of the maximum running time. The broker refuses it, unless that was raised."""
+        The broker counts a marked job's running time from its start, and any other job's from its take.
+        """
         self.overruns_at = monotonic() + self.taken.get("max_running_ms", math.inf) / 1000
         self.extend_at = min(self.extend_at, self.overruns_at)
 
     def stop(self, reason: FanfoldError, sure: bool = True) -> None:
         """Tells the handler to stop."""
-        if sure and not self._ended and not self.verdict:
-            self._ended = reason
+        if sure and not self.end_reason and not self.verdict:
+            self.end_reason = reason
         if not self.stop_reason and not self.verdict:
             if self.task and reason.code == "ran_too_long":  # its handler may never return
-                _log_failure(self, str(reason), None, interrupted=False)
-            elif not self.is_guarded:
+                self.log_failure(Failure(str(reason)), interrupted=False)
+            elif not self.is_remote:
                 log.warning("job %s must stop: %s", self.name, reason)
             self.stop_reason = reason
             self.stopped_at = monotonic()
             self.stopped.set()
 
-
-def _log_failure(lease: Lease, text: str, trace: BaseException | None, interrupted: bool) -> None:
-    """Error trackers and alerts usually react only to ERROR, so a task's failure has that level."""
-    level = logging.ERROR if lease.task and not interrupted else logging.WARNING
-    subject = f"job {lease.name} of task {lease.task!r:.202}" if lease.task else f"job {lease.name}"
-    outcome = "is interrupted by the shutdown" if interrupted else "has failed"
-    log.log(level, f"%s {outcome} at delivery %d: %s", subject, lease.taken["deliveries"], text, exc_info=trace)
+    def log_failure(self, failure: Failure, interrupted: bool) -> None:
+        """Error trackers and alerts usually react only to ERROR, so a task's failure has that level."""
+        if self.is_remote:
+            return
+        is_last = self.is_last_attempt or (self.own_retries and self.own_retries.is_last(self.attempt))
+        is_error = self.task and not interrupted and (is_last or not failure.asks_for_retry)
+        subject = f"job {self.name} of task {self.task!r:.202}" if self.task else f"job {self.name}"
+        outcome = "is interrupted by the shutdown" if interrupted else "has failed"
+        log.log(
+            logging.ERROR if is_error else logging.WARNING,
+            f"%s {outcome} at delivery %d: %s",
+            subject,
+            self.taken["deliveries"],
+            failure.text,
+            exc_info=failure.trace,
+        )
 
 
 def _batches_of(leases: list[Lease]) -> Iterator[list[Lease]]:
@@ -279,10 +305,10 @@ class Leases:
 
     def _enqueue(self, lease: Lease) -> None:
         if lease.failure and (verdict := lease.verdict):
-            _log_failure(lease, *lease.failure, bool(verdict.interrupted))
+            lease.log_failure(lease.failure, bool(verdict.interrupted))
             lease.failure = None
             if lease.own_retries and verdict.action == "nack" and not verdict.interrupted:
-                lease.verdict = lease.own_retries(lease.taken.get("attempt") or lease.taken["deliveries"], verdict)
+                lease.verdict = lease.own_retries.apply(lease.attempt, verdict)
         if lease.lost and lease.verdict is not ACK:
             self.held.discard(lease)
         else:
@@ -390,23 +416,16 @@ class Leases:
         elif (success := self._successes.get(lease.name)) and success.receipt == lease.taken["receipt"]:
             del self._successes[lease.name]
         # A job that has not started cannot run twice, and an abandon may already have returned it.
-        if error and not lease.given_up and lease.verdict is not NOT_STARTED and not lease.is_guarded:
+        if error and not lease.given_up and lease.verdict is not NOT_STARTED:
             doubt = ", but an earlier attempt may have counted" if repeated else ""
-            if lease.frozen_for and lease.verdict is ACK:
-                doubt = ", but another process has probably acknowledged it while this one was frozen"
             log.warning("the outcome of job %s is refused%s: %s", lease.name, doubt, error)
-
-    def note_freeze(self, seconds: float) -> None:
-        """Keeps the time in which this process was frozen from putting its leases in doubt."""
-        for lease in self.held:
-            lease.frozen_for += seconds
 
     def extend_due(self) -> None:
         now = monotonic()
         due = [lease for lease in self.held if now >= lease.extend_at]
         for lease in due:
             # The extensions go on: if the lease has survived, the job must not start elsewhere while its handler runs.
-            if now - lease.confirmed_at - lease.frozen_for >= max(lease.visibility, FAILOVER + lease.interval):
+            if now - lease.confirmed_at >= max(lease.visibility, FAILOVER + lease.interval):
                 doubt = FanfoldError("lease_ended", "the lease was not extended in time, so the job may run again")
                 lease.stop(doubt, sure=False)
         # A partition without a leader must not hold up the extensions of the others.
@@ -459,7 +478,6 @@ class Leases:
             if not error:
                 lease.attempts = 0
                 lease.confirmed_at = max(lease.confirmed_at, sent_at)
-                lease.frozen_for = min(lease.frozen_for, monotonic() - lease.confirmed_at)
                 if lease.report == report:
                     lease.report = None
                 # The success of an earlier extension must not delay the repetition of a report.

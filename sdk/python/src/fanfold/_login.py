@@ -16,12 +16,12 @@ SECRET_WITHIN = 10.0  # how long a function may take to return a password or a t
 Secret = str | Callable[[], str]
 
 
-async def _call(function: Callable[[], str], what: str) -> str | FanfoldError:
+async def call_for_secret(function: Callable[[], str], what: str) -> str | FanfoldError:
     try:
         secret = await asyncio.wait_for(in_thread(function), SECRET_WITHIN)
     except Exception as cause:
         return FanfoldError("unavailable", f"get a {what}: {text_of(cause)}", cause)
-    if not isinstance(secret, str):
+    if not isinstance(secret, str | FanfoldError):  # the worker command passes a child's error on
         return FanfoldError("invalid", f"the {what} function must return a str, not {type(secret).__name__}")
     return secret
 
@@ -70,7 +70,7 @@ class Login:
                 await self._reload()
             credentials = f"{self._user}:{self._password}".encode()
             return {"Authorization": f"Basic {base64.b64encode(credentials).decode()}"}
-        token = await _call(self._token, "token") if callable(self._token) else self._token
+        token = await call_for_secret(self._token, "token") if callable(self._token) else self._token
         if isinstance(token, FanfoldError):
             raise token
         return {} if token is None else {"Authorization": f"Bearer {token.strip()}"}
@@ -102,7 +102,7 @@ class Login:
         """Concurrent requests share one read."""
         assert callable(self._source)
         if not self._reading or self._reading.done():
-            self._reading = spawn(_call(self._source, "password"))
+            self._reading = spawn(call_for_secret(self._source, "password"))
         password = await asyncio.shield(self._reading)
         if isinstance(password, str):
             self._password = password

@@ -17,7 +17,7 @@ CELERY_OPTIONS = {
     "default_retry_delay": "write backoff",
     "retry_backoff": "write backoff, in seconds",
     "retry_backoff_max": "write max_backoff",
-    "autoretry_for": "every exception causes a retry, so raise Reject where you want none",
+    "autoretry_for": "every exception causes a retry, unless the task has auto_retry=False",
     "acks_late": "a job is always acknowledged after its task",
     "bind": "call current_job() in the task",
     "time_limit": "set the queue's max_running_time",

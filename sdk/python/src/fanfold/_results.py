@@ -33,10 +33,6 @@ class Result(NamedTuple):
         return f'{{"duration_ms":{self.duration_ms}{value}}}'
 
 
-# It stands in for a task's return value until that has been encoded.
-NOT_ENCODED = Result(value_error="the task has succeeded, but its process froze or ended before it stored the value")
-
-
 def _is_too_deep(text: str) -> bool:
     if text.count("[") + text.count("{") <= MAX_DEPTH:
         return False

@@ -21,6 +21,8 @@ class RetryOptions(TypedDict, total=False):
     """The wait after the first failure, which doubles with each further one."""
     max_backoff: Duration
     """The longest wait. The default is an hour, or `backoff` if that is longer."""
+    auto_retry: bool
+    """With False, only RetryAfter retries a job, and any other failure makes it a dead letter. The default is True."""
 
 
 class Retries:
@@ -34,13 +36,31 @@ class Retries:
         self._backoff = seconds("backoff", options["backoff"]) if "backoff" in options else None
         longest = options.get("max_backoff", max(DEFAULT_MAX_BACKOFF, self._backoff or 0))
         self._max_backoff = min(seconds("max_backoff", longest), MAX_DELAY)
+        self.auto_retry = options.get("auto_retry", True)
+        if not isinstance(self.auto_retry, bool):
+            raise TypeError(f"auto_retry is {self.auto_retry!r}; it must be True or False")
+
+    def to_json(self) -> RetryOptions:
+        options: RetryOptions = {"auto_retry": self.auto_retry}
+        if self.max_attempts is not None:
+            options["max_attempts"] = self.max_attempts
+        if self._backoff is not None:
+            options["backoff"] = self._backoff
+            options["max_backoff"] = self._max_backoff
+        return options
+
+    def forbids_retry_after(self, attempt: int) -> str | None:
+        """Returns the setting by which a job is not retried if that attempt has crashed or timed out."""
+        if self.is_last(attempt):
+            return f"the task's max_attempts is {self.max_attempts}"
+        return "the task's auto_retry is off" if attempt > 0 and not self.auto_retry else None
 
     def is_last(self, attempt: int) -> bool:
         return self.max_attempts is not None and attempt >= self.max_attempts
 
     def apply(self, attempt: int, failure: Verdict) -> Verdict:
         """Returns the verdict for an attempt that has failed, and counts. RetryAfter keeps its delay."""
-        if self.is_last(attempt):
+        if self.is_last(attempt) or not (self.auto_retry or failure.delay):
             return Verdict("reject", failure.reason, error=failure.error)
         if self._backoff is None or failure.delay:
             return failure

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from urllib.parse import quote, urlencode
 
 from ._background import spawn
+from ._handlers import current_worker
 from ._history import JobInfo, job_info_of
 from ._log import log
 from ._publisher import BatchError, Outbox, Pending, Published
@@ -12,7 +13,7 @@ from ._schedules import Schedule, schedule_of, schedule_path
 from ._transport import Config, Transport
 from ._waits import Waits, lookup_path, split_ref
 from ._wire import FanfoldError, queue_path
-from ._worker import Worker, current_worker
+from ._worker import Worker
 
 
 @dataclass(frozen=True)
@@ -117,7 +118,7 @@ class Session:
     async def close(self, at_once: bool = False) -> None:
         for worker in self._workers:
             worker.stop(at_once)
-        if current_worker.get() in self._workers:
+        if isinstance(caller := current_worker.get(), Worker) and caller in self._workers:
             raise RuntimeError("close waits for the handlers, so a handler cannot call it; set subscribe's stop")
         await asyncio.gather(*self._workers.values(), return_exceptions=True)
         results = [result for outbox in self._outboxes.values() for result in outbox.pending.values()]

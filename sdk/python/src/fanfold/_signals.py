@@ -24,12 +24,6 @@ def signalled() -> bool:
     return _received_at is not None
 
 
-def begin_shutdown() -> None:
-    """For a signal that only the application's own handler has received."""
-    global _received_at
-    _received_at = _received_at or monotonic()
-
-
 def is_from_signal(error: BaseException) -> bool:
     """Whether the application's own signal handler has raised the error, as opposed to the code that it interrupted."""
     handlers = [_receive, *map(signal.getsignal, (signal.SIGINT, signal.SIGTERM))]

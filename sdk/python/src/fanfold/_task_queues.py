@@ -3,20 +3,20 @@
 import asyncio
 import json
 from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import Future
 from contextlib import suppress
+from typing import NamedTuple
 
 from . import _background
-from ._background import WAKE_EVERY, spawn, submit
-from ._client import Handler, _Client
+from ._background import WAKE_EVERY, spawn
+from ._client import _Client
 from ._clock import monotonic
 from ._declare import body_of
 from ._log import log
-from ._options import OnFailure, QueueOptions, SubscribeOptions
+from ._options import Flag, QueueOptions
 from ._signals import on_signals, signalled
 from ._transport import Transport, backoff
 from ._wire import FanfoldError, Json, queue_path
-from ._worker import failure_hook, runs_tasks
+from ._worker import Worker
 
 RETRIES: QueueOptions = {"max_deliveries": 17, "backoff": 10, "max_backoff": 3600}  # about eight hours
 SHORT_RETRIES = 600  # seconds; a rolling deploy can take this long
@@ -125,46 +125,54 @@ async def _check_retries(transport: Transport, queue: str, attempts: Mapping[str
     return limit
 
 
+class Creation(NamedTuple):
+    """The request bodies with which missing queues are created."""
+
+    own: Json  # by queue
+    common: Json  # for all other queues
+    optional: Json  # the settings that a new queue gets too, if it can have them
+
+    def body_for(self, queue: str) -> Json:
+        body: Json = self.own.get(queue, self.common)
+        return body
+
+
+def creation_of(settings: Mapping[str, QueueOptions], common: QueueOptions, optional: QueueOptions) -> Creation:
+    """A new queue gets its entry of `settings`, the `common` ones, and the `optional` ones if it can have them."""
+    own = {queue: _creation_body(common | its) for queue, its in settings.items()}
+    return Creation(own, _creation_body(common), body_of(optional))
+
+
+# Returns the worker for a queue that exists, given its name and its delivery limit.
+MakeWorker = Callable[[str, int | None], Worker]
+
+
 class TaskQueues:
     """The queues of one Tasks object or Django backend."""
 
-    def __init__(
-        self,
-        client: _Client,
-        settings: Mapping[str, QueueOptions],
-        common: QueueOptions,
-        optional: QueueOptions | None = None,
-    ) -> None:
-        """A new queue gets its entry of `settings`, the `common` ones, and the `optional` ones if it can have them."""
-        self._client = client
-        self._optional = body_of(optional or {})
-        self._common = _creation_body(common)
-        self._bodies = {queue: _creation_body(common | own) for queue, own in settings.items()}
+    def __init__(self, client: _Client, creation: Creation) -> None:
+        self.client = client
+        self.creation = creation
         self._ensured: set[str] = set()
         # Concurrent callers share one creation. The key includes the transport, which is new after a fork.
         self._creations: dict[tuple[Transport, str], asyncio.Task[FanfoldError | None]] = {}
-        self._limits: dict[str, Future[int | None]] = {}
-
-    def delivery_limit(self, queue: str) -> int | None:
-        """Returns the limit that the worker has read at startup, or else the limit for a new queue. It may block."""
-        return self._limits[queue].result() or self._bodies.get(queue, self._common).get("max_deliveries")
 
     def ensure(self, queues: Iterable[str]) -> None:
         """Creates the missing queues. Only the first call for a queue makes requests."""
         for queue in queues:
             if queue not in self._ensured:
-                _background.call(self._ensure(queue), self._client._config.timeout)
+                _background.call(self._ensure(queue), self.client._config.timeout)
 
     async def ensure_async(self, queues: Iterable[str]) -> None:
         for queue in queues:
             if queue not in self._ensured:
-                await _background.call_async(self._ensure(queue), self._client._config.timeout)
+                await _background.call_async(self._ensure(queue), self.client._config.timeout)
 
     async def _ensure(self, queue: str) -> None:
-        transport = self._client._session.transport
+        transport = self.client._session.transport
         creation = self._creations.get((transport, queue))
         if creation is None or creation.done():
-            creation = spawn(_create(transport, queue, self._bodies.get(queue, self._common), self._optional))
+            creation = spawn(_create(transport, queue, self.creation.body_for(queue), self.creation.optional))
             self._creations[transport, queue] = creation
         await asyncio.wait([creation], timeout=transport.config.timeout + _background.OVERTIME / 2)
         if not creation.done():
@@ -173,25 +181,13 @@ class TaskQueues:
             raise error
         self._ensured.add(queue)
 
-    async def work(
-        self,
-        handlers: Mapping[str, Handler],
-        options: SubscribeOptions,
-        on_failure: OnFailure | None,
-        attempts: Callable[[str], Mapping[str, int]],
-    ) -> None:
-        """Subscribes to each queue. If one subscription fails, the others shut down.
+    async def work(self, attempts: Mapping[str, Mapping[str, int]], make: MakeWorker, stop: Flag | None) -> None:
+        """Subscribes to each queue of `attempts`. If one subscription fails, the others shut down.
 
-        `attempts` returns the limits of those of a queue's tasks that have one.
+        For each queue, `attempts` has the limits of those of its tasks that have one.
         """
-
-        async def subscribe(queue: str) -> BaseException | None:
-            runs_tasks.set(True)
-            failure_hook.set(on_failure)
-            return await self._subscribe(queue, handlers[queue], options, attempts(queue))
-
-        with on_signals(wanted=options.get("stop") is None):
-            subscriptions = [spawn(subscribe(queue)) for queue in handlers]
+        with on_signals(wanted=stop is None):
+            subscriptions = [spawn(self._subscribe(queue, its, make, stop)) for queue, its in attempts.items()]
             try:
                 for subscription in asyncio.as_completed(subscriptions):
                     if error := await subscription:
@@ -202,36 +198,30 @@ class TaskQueues:
                 await asyncio.gather(*subscriptions, return_exceptions=True)
 
     async def _subscribe(
-        self, queue: str, handler: Handler, options: SubscribeOptions, attempts: Mapping[str, int]
+        self, queue: str, attempts: Mapping[str, int], make: MakeWorker, stop: Flag | None
     ) -> BaseException | None:
         """Returns the error, because a SystemExit in an asyncio task would cut off the other queues' jobs."""
+        must_stop = signalled if stop is None else stop.is_set
+        preparing = spawn(self._prepare(queue, attempts))
         try:
-            if await self._wait_for_queue(queue, options):
-                self._limits[queue] = submit(_check_retries(self._client._session.transport, queue, attempts))
-                try:
-                    await self._client._work_async(queue, handler, None, options)
-                finally:
-                    self._limits[queue].cancel()
+            while not preparing.done():
+                if must_stop():
+                    return None
+                await asyncio.wait([preparing], timeout=WAKE_EVERY)
+            await self.client._run_worker(make(queue, preparing.result()))
         except (Exception, SystemExit) as error:
             return error
+        finally:
+            preparing.cancel()
         return None
 
-    async def _wait_for_queue(self, queue: str, options: SubscribeOptions) -> bool:
-        """Waits through an outage. Returns False if the worker is stopped first."""
-        stop = options.get("stop")
-        must_stop = signalled if stop is None else stop.is_set
-        attempt = spawn(self.ensure_async([queue]))
-        try:
-            while not must_stop():
-                await asyncio.wait([attempt], timeout=WAKE_EVERY)
-                if not attempt.done():
-                    continue
-                error = attempt.exception()
-                if error is None:
-                    return True
-                if not (isinstance(error, FanfoldError) and error.temporary):
-                    raise error
-                attempt = spawn(self.ensure_async([queue]))
-            return False
-        finally:
-            attempt.cancel()
+    async def _prepare(self, queue: str, attempts: Mapping[str, int]) -> int | None:
+        """Waits through an outage until the queue exists. Returns its delivery limit, or else that of a new queue."""
+        while queue not in self._ensured:
+            try:
+                await self.ensure_async([queue])
+            except FanfoldError as error:
+                if not error.temporary:
+                    raise
+        checking = _background.submit(_check_retries(self.client._session.transport, queue, attempts))
+        return await asyncio.wrap_future(checking) or self.creation.body_for(queue).get("max_deliveries")

@@ -6,6 +6,8 @@ import asyncio
 import inspect
 import json
 import re
+import secrets
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, suppress
@@ -15,13 +17,16 @@ from dataclasses import asdict, dataclass, field
 from functools import cache, partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
-from . import _background
+from . import _background, _inline
+from ._application import Application
 from ._arguments import Arguments, Mismatch, return_codec
-from ._client import AsyncFanfold, Fanfold, Handler
+from ._client import AsyncFanfold, Fanfold
 from ._endings import value_of
-from ._handlers import result_of
+from ._forks import ExitsForks
+from ._handlers import note_return, result_of
 from ._history import has_unreported_attempt, job_info_of, task_of
 from ._job import Job, Reject, Snooze
+from ._log import log
 from ._message import Message
 from ._middleware import is_async
 from ._options import (
@@ -32,7 +37,6 @@ from ._options import (
     QueueOptions,
     ScheduleOptions,
     ScheduleTiming,
-    SubscribeOptions,
     WorkOptions,
     check_options,
 )
@@ -43,11 +47,10 @@ from ._retries import Retries, RetryOptions
 from ._schedules import Schedule, encode_schedule
 from ._signals import on_signals
 from ._spans import sending
-from ._task_queues import TaskQueues
+from ._task_queues import TaskQueues, creation_of
 from ._unset import UNSET_HEADER
 from ._waits import split_ref
 from ._wire import TASK_HEADER, Duration, FanfoldError, Json
-from ._worker import note_return
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -58,6 +61,8 @@ R_co = TypeVar("R_co", covariant=True)
 
 TASK_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}")
 RECORDED = "recorded"  # the identity of the jobs that testing.record_tasks collects
+EAGER = "eager-"  # starts the identity of the jobs that have run at their enqueue
+MAX_EAGER_RESULTS = 10_000
 CELERY_METHODS = {
     "delay": "write enqueue(...)",
     "delay_on_commit": "write transaction.on_commit(lambda: task.enqueue(...)), or use enqueue_tx",
@@ -118,14 +123,14 @@ def begin_attempt(job: Job[Any], retries: Retries, client: Fanfold | AsyncFanfol
     A worker rejects a job when its last attempt fails, but cannot if that attempt crashes or hangs. The job may also be
     beyond its limit without having run, because older workers did not know the task. Its history tells which it is.
     """
-    if retries.is_last(job.attempt - 1):
+    if setting := retries.forbids_retry_after(job.attempt - 1):
         try:
             shown = _background.call(client._session.job(job.name, None), client._config.timeout)
         except FanfoldError as error:
             raise (Snooze(1) if error.temporary else error) from None  # an outage is no attempt of the job
         if has_unreported_attempt(shown.history):
-            raise Reject(f"the task's max_attempts is {retries.max_attempts}, and an attempt has crashed or timed out")
-    job._lease.own_retries = retries.apply
+            raise Reject(f"{setting}, and an attempt has crashed or timed out")
+    job._lease.own_retries = retries
 
 
 def check_on_failure(on_failure: object) -> None:
@@ -203,6 +208,8 @@ class Enqueued(Generic[R_co]):
             raise RuntimeError("a job in the outbox has no name to wait for; let the task save its result instead")
         if split_ref(self.ref)[1] == RECORDED:
             raise RuntimeError("a recorded task does not run, so it has no result; use fanfold.testing.Broker")
+        if split_ref(self.ref)[1].startswith(EAGER):
+            return self._owner()._eager_ending(self.ref)
         return self._owner()._client._session.waits.wait(self.ref, None, timeout)
 
     def _value_of(self, shown: Json) -> object:
@@ -297,7 +304,7 @@ class Task(Generic[P, R]):
 
     def enqueue_tx(self, tx: Any, /, *args: P.args, **kwargs: P.kwargs) -> Enqueued[R]:
         """Writes the job into the outbox, in the caller's transaction. See publish_tx."""
-        if self._tasks._recorded is not None:
+        if self._tasks._recorded is not None or self._tasks.eager:
             return self.enqueue(*args, **kwargs)
         call = self.prepare(*args, **kwargs)
         table = self._tasks._outbox_table
@@ -305,8 +312,8 @@ class Task(Generic[P, R]):
 
     async def enqueue_tx_async(self, tx: Any, /, *args: P.args, **kwargs: P.kwargs) -> Enqueued[R]:
         """Like enqueue_tx, for the connections of publish_tx_async."""
-        if self._tasks._recorded is not None:
-            return self.enqueue(*args, **kwargs)
+        if self._tasks._recorded is not None or self._tasks.eager:
+            return await self.enqueue_async(*args, **kwargs)
         call = self.prepare(*args, **kwargs)
         table = self._tasks._outbox_table
         job_id = await publish_tx_async(tx, call.queue, call.arguments, table=table, **call._publish_options())
@@ -328,14 +335,21 @@ class Task(Generic[P, R]):
         return self._keep_value(job, returned.result() if isinstance(returned, Future) else returned)
 
     def _keep_value(self, job: Job[bytes], value: object) -> object:
-        if not self._tasks._middleware:
-            note_return(job._lease, value)
         if job._lease.result and value is not None and not isinstance(value, BaseException):
             job._lease.result = encode_result(job.name, value, self._returns().encode)
+        if not self._tasks._middleware and self._tasks._all_middleware():  # only the library's own cleanup follows
+            note_return(job._lease, value)
         return value
 
     async def _keep_awaited(self, job: Job[bytes], work: Awaitable[object]) -> object:
-        return self._keep_value(job, await result_of(work))  # the value may be awaitable too, as some ORMs' models are
+        with ExitsForks():
+            value = await result_of(work)  # it may be awaitable too, as some ORMs' models are
+        return self._keep_value(job, value)
+
+    def _run(self, job: Job[bytes], arguments: Json) -> object:
+        with ExitsForks():
+            returned = self._function(**arguments)  # type: ignore[call-arg]
+        return self._keep_result(job, returned)
 
 
 class Tasks:
@@ -350,6 +364,7 @@ class Tasks:
         outbox_table: str = DEFAULT_TABLE,
         extra_queues: Iterable[str] = (),
         on_failure: OnFailure | None = None,
+        eager: bool = False,
     ) -> None:
         """Both kinds of client support both the plain and the async methods.
 
@@ -359,6 +374,7 @@ class Tasks:
             outbox_table: The table for enqueue_tx.
             extra_queues: Queues that are no task's default, for `using(queue=...)`. Workers take their jobs too.
             on_failure: A plain function `f(job, exception)`, which a worker calls for each attempt that fails.
+            eager: Runs each task inside its enqueue, without a broker. A test can also set the attribute.
         """
         if isinstance(client, str | list):
             raise TypeError("the first argument must be a client, such as Fanfold(url)")
@@ -367,10 +383,14 @@ class Tasks:
         if isinstance(extra_queues, str):
             raise TypeError(f"extra_queues is a list of names, such as [{extra_queues!r}]")
         check_on_failure(on_failure)
+        if not isinstance(eager, bool):  # such as "0" from the environment
+            raise TypeError(f"eager is {eager!r}; it must be True or False")
+        self.eager = eager
+        self._eager_endings: dict[str, Json] = {}  # by ref, the oldest first
         self._extra_queues = {_check_queue(queue, "extra_queues") for queue in extra_queues}
         self._on_failure = on_failure
         self._client = client
-        self._queues = TaskQueues(client, queues or {}, {})
+        self._queues = TaskQueues(client, creation_of(queues or {}, {}, {}))
         self._configured = set(queues or ())
         self._middleware = middleware
         self._outbox_table = outbox_table
@@ -399,6 +419,10 @@ class Tasks:
     def declare_schedule(self, name: str, call: TaskCall[object], **timing: Unpack[ScheduleTiming]) -> Schedule:
         """Creates or updates a schedule that enqueues the call at each tick. It is safe to call at each start."""
         body = self._schedule_body(call, timing)
+        if self.eager:
+            problem = "schedules do not run in eager mode"
+            log.warning("schedule %s is not declared, because %s", name, problem)
+            return Schedule(name, call.queue, timing.get("cron"), timing.get("zone"), None, "held", problem, [], None)
         self._queues.ensure([call.queue])
         return _background.call(self._client._session.schedule("PUT", name, body=body), self._client._config.timeout)
 
@@ -423,9 +447,7 @@ class Tasks:
         if isinstance(queues, str):
             raise TypeError(f"queues is a list of names, such as [{queues!r}]")
         check_options(options, WorkOptions)
-        middleware = self._all_middleware()
-        subscription: SubscribeOptions = {**options, "group": None, "decode": "bytes", "middleware": middleware}
-        await self._queues.work(self._handlers(queues), subscription, self._on_failure, self._attempt_limits)
+        await self._application(queues).work(options)
 
     def _attempt_limits(self, queue: str) -> dict[str, int]:
         tasks = [task for task in self._tasks.values() if task.queue == queue or queue in self._extra_queues]
@@ -466,8 +488,32 @@ class Tasks:
         recorded.append(call)
         return self._stored(call, Published(name, False, f"{name}:{RECORDED}"))
 
+    def _run_eagerly(self, calls: list[TaskCall[R]], wait: _inline.Wait) -> list[Enqueued[R]]:
+        handles = []
+        for call in calls:
+            name = f"{call.queue}:0:0"
+            ref = f"{name}:{EAGER}{secrets.token_hex(8)}"
+            ending: Json = {"job": name, "task": call.task, "state": "finished", "deliveries": 1, "ending": "no_result"}
+            if self._tasks[call.task]._remote:
+                log.warning('task "%s" does not run in eager mode, because another program implements it', call.task)
+            else:
+                result = json.loads(_inline.run_job(self, call, name, wait).to_json())
+                ending.update(ending="succeeded", result={**result, "finished_at": time.time() * 1000})
+            self._eager_endings[ref] = ending
+            if len(self._eager_endings) > MAX_EAGER_RESULTS:
+                self._eager_endings.pop(next(iter(self._eager_endings)), None)
+            handles.append(self._stored(call, Published(name, False, ref)))
+        return handles
+
+    async def _eager_ending(self, ref: str) -> Json:
+        if ref not in self._eager_endings:
+            raise FanfoldError("not_found", f"eager mode keeps only the last {MAX_EAGER_RESULTS} results of a process")
+        return self._eager_endings[ref]
+
     def _enqueue(self, calls: list[TaskCall[R]], batch: bool) -> list[Enqueued[R]]:
         with _sending(calls):
+            if self.eager and self._recorded is None:
+                return _inline.from_plain_code(partial(self._run_eagerly, calls))
             messages = self._encode(calls)
             if self._recorded is not None:
                 return [self._record(call, self._recorded) for call in calls]
@@ -478,6 +524,8 @@ class Tasks:
         if self._recorded is not None:
             return self._enqueue(calls, batch)
         with _sending(calls):
+            if self.eager:
+                return await _inline.from_async_code(partial(self._run_eagerly, calls))
             messages = self._encode(calls)
             await self._queues.ensure_async(call.queue for call in calls)
             return await _background.call_async(self._publish(calls, messages, batch), self._client._config.timeout)
@@ -510,9 +558,11 @@ class Tasks:
         options: ScheduleOptions = {**timing, "key": job.get("key"), "headers": job["headers"], "encode": "json"}
         return encode_schedule(call.queue, call.arguments, options, None)
 
-    def _handlers(self, queues: Sequence[str] | None) -> dict[str, Handler]:
-        """Checks the definitions, and returns a handler for each queue to work on."""
+    def _application(self, queues: Sequence[str] | None) -> Application:
+        """Checks the definitions for a worker."""
         self._load()
+        if self.eager:
+            log.warning("the tasks are in eager mode, so what they enqueue runs at once, and is never stored")
         local = [task for task in self._tasks.values() if not task._remote]
         if not local:
             raise ValueError("there are no tasks to run; import the modules that define them")
@@ -525,7 +575,14 @@ class Tasks:
             raise ValueError(f'no task uses queue "{min(unknown)}"; choose from {sorted(known)}')
         # The plain handler runs async tasks too, but occupies a thread for each job.
         needs_threads = self._all_middleware() or not all(is_async(task._function) for task in local)
-        return dict.fromkeys(queues or sorted(known), self._run if needs_threads else self._run_async)
+        return Application(
+            self._queues,
+            {queue: self._attempt_limits(queue) for queue in queues or sorted(known)},
+            {task.name: task._retries for task in local},
+            self._run if needs_threads else self._run_async,
+            self._all_middleware(),
+            self._on_failure,
+        )
 
     def _run(self, job: Job[bytes]) -> Any:
         name = task_name_of(job)
@@ -536,9 +593,10 @@ class Tasks:
             arguments = task._arguments().decode(job.value, job.headers.get(UNSET_HEADER))
         except Mismatch as error:
             raise InvalidArguments(name, str(error)) from None
+        job.arguments = arguments
         begin_attempt(job, task._retries, self._client)
         running_job.set(job)  # each job has its own context, so there is nothing to reset
-        return self._call(lambda: task._keep_result(job, task._function(**arguments)))
+        return self._call(partial(task._run, job, arguments))
 
     def _all_middleware(self) -> list[Middleware]:
         return list(self._middleware)
@@ -551,7 +609,7 @@ class Tasks:
 
     async def _run_async(self, job: Job[bytes]) -> object:
         task = self._tasks.get(task_name_of(job))
-        if task and task._retries.is_last(job.attempt - 1):  # begin_attempt would block the loop with its lookup
+        if task and task._retries.forbids_retry_after(job.attempt - 1):  # begin_attempt's lookup would block the loop
             running_job.set(job)
             result = await asyncio.to_thread(self._run, job)
         else:

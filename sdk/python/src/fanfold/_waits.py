@@ -7,11 +7,11 @@ from urllib.parse import quote, urlencode
 
 from ._background import spawn
 from ._clock import monotonic, sleep
+from ._handlers import current_worker
 from ._requests import Request, race
 from ._transport import CALL_LATE, Config, Transport, pause_after
 from ._watches import Watch
 from ._wire import Duration, FanfoldError, Json, duration, not_negative, seconds
-from ._worker import current_worker
 
 LONG_POLL = 10.0  # the broker allows more, but a frozen node is noticed only after this time
 LAST_LOOKUP = 5.0  # how long a wait outlasts its timeout if the broker has not responded

@@ -1,30 +1,24 @@
 """A real broker for a test, and jobs and recorded tasks for a test without one."""
 
-import asyncio
-import inspect
-import json
 import os
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from . import _inline
 from ._background import submit
 from ._client import Fanfold
 from ._clock import monotonic
-from ._handlers import result_of
 from ._job import Job
 from ._leases import Event, Lease
-from ._middleware import run_plain
 from ._tasks import TaskCall, Tasks, running_job
 from ._wire import MAX_BATCH, Json, T, bytes_of, queue_path
 
@@ -73,27 +67,13 @@ def record_tasks(tasks: Tasks) -> Iterator[list[TaskCall[Any]]]:
         tasks._recorded = outer
 
 
-def _run_recorded(tasks: Tasks, calls: list[TaskCall[Any]], wait: Callable[[Awaitable[object]], object]) -> None:
-    """`calls` grows while tasks enqueue others. `wait` returns the result of an async task.
-
-    In a Django project, the callers cross between plain and async code with asgiref, which returns each query to the
-    thread that has the test's transaction.
-    """
-
-    def run(job: Job[bytes]) -> object:
-        result = tasks._run(job)
-        return wait(result) if inspect.isawaitable(result) else result
-
+def _run_recorded(tasks: Tasks, calls: list[TaskCall[Any]], wait: _inline.Wait) -> None:
+    """`calls` grows while tasks enqueue others."""
     for offset, call in enumerate(calls):
         if offset == _MAX_JOBS:
             raise RuntimeError(f"{_MAX_JOBS} jobs have run, and there are more; does a task always enqueue itself?")
-        if tasks._tasks[call.task]._remote:
-            continue
-        [message] = tasks._encode([call])
-        taken = {"key": None, **json.loads(message.json), "job": f"{call.queue}:0:{offset}", "deliveries": 1}
-        job: Job[bytes] = Job(Lease(taken, 0, outcomes=False, shutdown=Event(), keep_results=True), "bytes")
-        job.id = call.options.get("id")
-        copy_context().run(run_plain, tasks._all_middleware(), job, partial(run, job))
+        if not tasks._tasks[call.task]._remote:
+            _inline.run_job(tasks, call, f"{call.queue}:0:{offset}", wait)
 
 
 @contextmanager
@@ -105,22 +85,15 @@ def run_tasks(tasks: Tasks) -> Iterator[list[TaskCall[Any]]]:
     """
     with record_tasks(tasks) as calls:
         yield calls
-        bridge = sys.modules.get("asgiref.sync")
-        _run_recorded(tasks, calls, bridge.async_to_sync(result_of) if bridge else lambda w: asyncio.run(result_of(w)))
+        _inline.from_plain_code(partial(_run_recorded, tasks, calls))
 
 
 @asynccontextmanager
 async def run_tasks_async(tasks: Tasks) -> AsyncIterator[list[TaskCall[Any]]]:
     """Like run_tasks, for an async test. Async tasks run on its event loop, and the others in a thread."""
-    loop = asyncio.get_running_loop()
     with record_tasks(tasks) as calls:
         yield calls
-        if bridge := sys.modules.get("asgiref.sync"):
-            await bridge.sync_to_async(lambda: _run_recorded(tasks, calls, bridge.async_to_sync(result_of)))()
-            return
-        await asyncio.to_thread(
-            _run_recorded, tasks, calls, lambda work: asyncio.run_coroutine_threadsafe(result_of(work), loop).result()
-        )
+        await _inline.from_async_code(partial(_run_recorded, tasks, calls))
 
 
 def _poll(what: str, look: Callable[[], T], good: Callable[[T], object]) -> T:

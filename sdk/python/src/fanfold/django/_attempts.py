@@ -18,12 +18,12 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 from django.utils.json import normalize_json
 
-from .._handlers import is_unstarted
+from .._forks import ExitsForks
+from .._handlers import is_unstarted, note_return
 from .._job import Job, choice_of
 from .._log import log
 from .._results import encode_result
 from .._tasks import UnknownTask, begin_attempt, running_job, task_name_of
-from .._worker import note_return
 from ._backend import Backend, find_task
 from ._connections import async_job, plain_job
 from ._results import enqueued_result
@@ -33,6 +33,7 @@ def run_job(backend: Backend, job: Job[bytes]) -> object:
     """The handler. For an async task it returns a coroutine, which the worker runs on its event loop."""
     running_job.set(job)
     result = _running_result(backend, job)
+    job.arguments = {"args": result.args, "kwargs": result.kwargs}
     attempt = _Attempt(backend, job, result)
     if iscoroutinefunction(result.task.func):
         return attempt.run_async()
@@ -64,7 +65,6 @@ class _Attempt:
     def __init__(self, backend: Backend, job: Job[bytes], result: TaskResult[..., Any]) -> None:
         self._sender = type(backend)
         self._client = backend.client
-        self._queues = backend._task_queues
         self._retries = backend._retries_of(result.task.module_path)
         self._job = job
         self._result = result
@@ -73,10 +73,11 @@ class _Attempt:
     def run(self) -> Awaitable[None] | None:
         try:
             self._started()
-            value = self._result.task.call(*self._args, **self._result.kwargs)
+            with ExitsForks():
+                value = self._result.task.call(*self._args, **self._result.kwargs)
             if inspect.isawaitable(value):  # from a plain decorator around an async function
                 return self.run_async(value)
-            note_return(self._job._lease, value)
+            self._returned(value)
             self._succeeded(value)
             return None
         except BaseException as error:
@@ -89,8 +90,9 @@ class _Attempt:
                 if work is None:
                     await sync_to_async(self._started)()
                     work = self._result.task.acall(*self._args, **self._result.kwargs)
-                value = await work
-                note_return(self._job._lease, value)
+                with ExitsForks():
+                    value = await work
+                self._returned(value)
                 await sync_to_async(self._succeeded)(value)
             except (Exception, SystemExit, asyncio.CancelledError) as error:
                 await sync_to_async(self._failed)(error)
@@ -100,14 +102,18 @@ class _Attempt:
         begin_attempt(self._job, self._retries, self._client)
         task_started.send_robust(self._sender, task_result=self._result)
 
+    def _returned(self, value: object) -> None:
+        lease = self._job._lease
+        if lease.result and value is not None and not is_unstarted(value):
+            lease.result = encode_result(self._job.name, value, normalize_json)
+        note_return(lease, value)
+
     def _succeeded(self, value: object) -> None:
         if is_unstarted(value):
             raise TypeError("the task has returned work that has not run; is there a yield, or a missing await?")
         lease = self._job._lease
         if lease.given_up and not lease.may_ack_late:  # the job was stopped, so this return is no acknowledgement
             raise lease.given_up
-        if lease.result and value is not None:
-            lease.result = encode_result(self._job.name, value, normalize_json)
         result = replace(self._result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
         try:
             object.__setattr__(result, "_return_value", normalize_json(value))
@@ -132,8 +138,5 @@ class _Attempt:
         if choice == "Reject" or (lease.stop_reason and lease.stop_reason.code == "cancelled"):
             return True
         counts = choice == "RetryAfter" or (choice is None and not self._job.shutdown)
-        if counts and lease.own_retries and self._retries.is_last(self._job.attempt):
-            return True
-        if counts and self._job.attempt < 3:  # the broker marks the last attempt only if the limit is at least 3
-            return self._job.attempt == self._queues.delivery_limit(self._result.task.queue_name)
-        return counts and bool(lease.taken.get("last_attempt"))
+        is_last_of_task = self._retries.is_last(self._job.attempt) or not (self._retries.auto_retry or choice)
+        return counts and (lease.is_last_attempt or (lease.own_retries is not None and is_last_of_task))

@@ -27,7 +27,7 @@ from .._history import job_info_of, task_of
 from .._options import PublishOptions, QueueOptions, check_options
 from .._outbox import TOPIC, publish_tx
 from .._retries import Retries, RetryOptions
-from .._task_queues import TaskQueues
+from .._task_queues import TaskQueues, creation_of
 from .._tasks import P, R
 from .._waits import lookup_path
 from .._wire import TASK_HEADER, FanfoldError, Json, bytes_of
@@ -70,7 +70,7 @@ def _connect(options: Mapping[str, Any]) -> tuple[Fanfold, TaskQueues]:
     elif "OUTBOX_DATABASE" in options:
         raise ValueError("OUTBOX_DATABASE has no effect without OUTBOX_TABLE")
     client = Fanfold(**options.get("CLIENT", {}))
-    queues = TaskQueues(client, options.get("QUEUE_SETTINGS", {}), common, optional)
+    queues = TaskQueues(client, creation_of(options.get("QUEUE_SETTINGS", {}), common, optional))
     _shared.append((dict(options), client, queues))
     return client, queues
 

@@ -8,8 +8,8 @@ from django.db import connections
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 from django.utils.module_loading import autodiscover_modules, import_string
 
+from ...._application import Application
 from ...._command import add_worker_arguments, run_worker
-from ...._options import SubscribeOptions
 from ...._tasks import check_on_failure
 from ..._attempts import run_job
 from ..._backend import Backend, find_task
@@ -46,9 +46,12 @@ class Command(BaseCommand):
             paths = [path for path, task in tasks.items() if task and task.queue_name == queue]
             return {path: limit for path in paths if (limit := backend._retries_of(path).max_attempts)}
 
-        async def work() -> None:
-            handlers = {queue: partial(run_job, backend) for queue in queues}
-            how: SubscribeOptions = {"concurrency": options.concurrency, "grace": options.grace, "decode": "bytes"}
-            await backend._task_queues.work(handlers, how, on_failure, attempt_limits)
-
-        sys.exit(run_worker(options, lambda: work))
+        application = Application(
+            backend._task_queues,
+            {queue: attempt_limits(queue) for queue in queues},
+            {path: backend._retries_of(path) for path in tasks},
+            partial(run_job, backend),
+            (),
+            on_failure,
+        )
+        sys.exit(run_worker(options, lambda: application, "__main__"))

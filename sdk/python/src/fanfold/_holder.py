@@ -1,0 +1,140 @@
+"""The main process of the worker command. It runs no task, so nothing that a job does can cost another job its lease.
+
+It takes, extends and acknowledges all jobs, and passes them to child processes through pipes.
+"""
+
+import asyncio
+import signal
+from collections.abc import Callable, Coroutine
+from concurrent import futures
+from contextlib import suppress
+from typing import Any
+
+from . import _background
+from ._application import Application
+from ._background import WAKE_EVERY, spawn, submit, until
+from ._client import _Client
+from ._clock import monotonic
+from ._connection import connect
+from ._log import log
+from ._login import SECRET_WITHIN
+from ._pool import Pool
+from ._pooled_worker import PooledWorker
+from ._signals import ECHO
+from ._task_queues import Creation, TaskQueues
+from ._wire import FanfoldError, Json, T
+
+FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
+FRESH_SECRET_WITHIN = 0.5  # after this time, a request uses the previous password or token
+ABORT_WITHIN = 2.0  # how long the holder may take to return its jobs after a second signal
+
+
+def _wait_for(work: Coroutine[Any, Any, T]) -> T:
+    result = submit(work)
+    while not result.done():
+        futures.wait([result], timeout=WAKE_EVERY)
+    return result.result()
+
+
+class Holder:
+    def __init__(self, options: Any) -> None:
+        self._options = options
+        self._pool = Pool(options, self._on_secret)
+        self._secrets: dict[str, str | FanfoldError] = {}  # the latest that a child has sent
+        self._has_secret = asyncio.Event()
+        self._signalled_at: float | None = None
+        self._is_aborted = False
+
+    def run(self, load: Callable[[], Application]) -> int:
+        """Works until a shutdown, and returns the exit status."""
+        handled = FORWARDED if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN else (*FORWARDED, signal.SIGHUP)
+        self._listen(handled)
+        try:
+            if description := _wait_for(self._start()):
+                client = connect(description["client"], self._secret) if description["client"] else load().queues.client
+                self._listen(handled)  # the application may have replaced the handlers
+                _wait_for(self._work(client, description))
+        except FanfoldError as error:
+            log.error("the worker cannot work: %s", error)
+            self._pool.has_failed = True
+        finally:
+            _wait_for(self._end_children())
+        for number in handled:
+            signal.signal(number, signal.SIG_IGN)  # a late signal must not replace the exit status
+        return int(self._pool.has_failed)
+
+    def _listen(self, numbers: tuple[int, ...]) -> None:
+        loop = _background.loop()
+        for number in numbers:
+            signal.signal(number, lambda got, _: loop.call_soon_threadsafe(self._on_signal, got))
+
+    def _on_signal(self, number: int) -> None:
+        children = self._pool.children
+        if number in (signal.SIGUSR1, signal.SIGUSR2):
+            for child in children:
+                child.signals.append(number)
+        elif self._signalled_at is None:
+            self._signalled_at = monotonic()
+            self._pool.shut_down()
+            for child in children:  # for the application's own handler
+                child.process.send_signal(signal.SIGTERM if number == signal.SIGHUP else number)
+        elif monotonic() - self._signalled_at > ECHO and not self._is_aborted:
+            log.warning("killing the worker processes at the second signal")
+            self._is_aborted = True
+            for child in children:
+                child.process.kill()
+
+    async def _start(self) -> Json | None:
+        self._supervision = spawn(self._pool.run())
+        await until(lambda: self._pool.description or self._pool.is_stopping or self._supervision.done())
+        return self._pool.description
+
+    async def _work(self, client: _Client, description: Json) -> None:
+        def make_worker(queue: str, delivery_limit: int | None) -> PooledWorker:
+            return PooledWorker(
+                self._pool,
+                client._session.transport,
+                queue,
+                concurrency=min(self._options.processes * self._options.concurrency, 100_000),
+                stop=self._pool,
+                grace=self._options.grace,
+                delivery_limit=delivery_limit,
+            )
+
+        queues = TaskQueues(client, Creation(*description["creation"]))
+        work = spawn(queues.work(description["attempts"], make_worker, self._pool))
+        while not work.done() and not self._is_aborted and not self._supervision.done():
+            await asyncio.wait([work], timeout=WAKE_EVERY)
+        await asyncio.wait([work], timeout=ABORT_WITHIN)
+        if work.done():
+            work.result()
+
+    async def _end_children(self) -> None:
+        self._pool.shut_down()
+        for child in self._pool.children:
+            child.exit("the worker has shut down")
+        await until(lambda: not self._pool.children or self._supervision.done())
+        if self._supervision.done():
+            self._supervision.result()
+        self._supervision.cancel()
+
+    def _secret(self, name: str) -> str | FanfoldError:
+        """Is called in a thread of its own, in place of the application's function."""
+        return submit(self._ask_for_secret(name)).result()
+
+    async def _ask_for_secret(self, name: str) -> str | FanfoldError:
+        """A frozen child must not delay the extensions of its own jobs, so the previous secret stands in."""
+        child = next((child for child in self._pool.children if child.responds), None)
+        if child:
+            child.send("secret", name)
+            patience = FRESH_SECRET_WITHIN if name in self._secrets else SECRET_WITHIN
+            with suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(self._has_secret.wait(), patience)
+        else:
+            self._pool.needs_response = True
+        return self._secrets.get(name, FanfoldError("unavailable", f"get a {name}: no worker process responds"))
+
+    def _on_secret(self, name: str, secret: str | list[str]) -> None:
+        self._secrets[name] = secret if isinstance(secret, str) else FanfoldError(secret[0], secret[1])
+        self._has_secret.set()
+        self._has_secret.clear()

@@ -1,0 +1,103 @@
+"""The messages between the holder and a child: JSON arrays, whose first element names a method of the receiver.
+
+A line is "NUMBER TEXT." or "NUMBER TEXT+". The second form means that a later line continues this message. A child's
+lines are short enough to be written atomically, so its threads need no lock, whose owner could lose the GIL.
+"""
+
+import asyncio
+import itertools
+import json
+import os
+import select
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+PROTOCOL = 1  # raise it with any change of the messages, because a new child may run a newer library than its holder
+BEAT = 0.25  # a child reports its state at this interval
+PART = select.PIPE_BUF - 32
+
+_numbers = itertools.count()
+
+
+def send_to_holder(pipe: int, *message: object) -> None:
+    number = next(_numbers)
+    text = json.dumps(message)
+    for start in range(0, len(text), PART):
+        ending = "+" if start + PART < len(text) else "."
+        os.write(pipe, f"{number} {text[start : start + PART]}{ending}\n".encode())
+
+
+class Writer:
+    """Sends to a child without blocking. The messages of one iteration of the loop share a write."""
+
+    def __init__(self, pipe: int) -> None:
+        os.set_blocking(pipe, False)
+        self._pipe = pipe
+        self._unsent = bytearray()
+
+    def send(self, *message: object) -> None:
+        if not self._unsent:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._unsent += f"0 {json.dumps(message)}.\n".encode()
+
+    def _flush(self) -> None:
+        try:
+            while self._unsent:
+                del self._unsent[: os.write(self._pipe, self._unsent)]
+        except BlockingIOError:
+            asyncio.get_running_loop().add_writer(self._pipe, self._resume)
+        except OSError:  # the child has ended
+            self._unsent.clear()
+
+    def _resume(self) -> None:
+        asyncio.get_running_loop().remove_writer(self._pipe)
+        self._flush()
+
+    def close(self) -> None:
+        self._unsent.clear()
+        asyncio.get_running_loop().remove_writer(self._pipe)
+
+
+class Reader:
+    """Calls a method for each message, on the running loop."""
+
+    def __init__(self, pipe: int, methods: Mapping[str, Callable[..., object]]) -> None:
+        os.set_blocking(pipe, False)
+        self.has_ended = False  # the other process has closed its end
+        self._pipe = pipe
+        self._methods = methods
+        self._unread = bytearray()
+        self._parts: dict[bytes, bytes] = {}
+        asyncio.get_running_loop().add_reader(pipe, self._read)
+
+    def _read(self) -> bool:
+        """Returns whether there was anything to read."""
+        with suppress(BlockingIOError):
+            data = os.read(self._pipe, 1 << 16)
+            if data:
+                self._receive(data)
+                return True
+            self.has_ended = True
+            asyncio.get_running_loop().remove_reader(self._pipe)
+        return False
+
+    def _receive(self, data: bytes) -> None:
+        self._unread += data
+        if b"\n" not in data:
+            return
+        *lines, rest = bytes(self._unread).split(b"\n")
+        self._unread[:] = rest
+        for line in lines:
+            number, _, part = line.partition(b" ")
+            text = self._parts.pop(number, b"") + part[:-1]
+            if part.endswith(b"+"):
+                self._parts[number] = text
+            else:
+                method, *arguments = json.loads(text)
+                self._methods[method](*arguments)
+
+    def close(self) -> None:
+        """Handles the messages that are still in the pipe."""
+        while self._read():
+            pass
+        asyncio.get_running_loop().remove_reader(self._pipe)

@@ -1,0 +1,230 @@
+"""Assigns jobs to child processes, and starts and ends those. Only the holder's library thread uses it."""
+
+import asyncio
+import math
+import os
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from ._children import Child, describe_exit
+from ._clock import monotonic, sleep
+from ._log import log
+from ._pooled_worker import Run
+from ._wire import Json
+from ._worker import TICK
+
+IDLE_FOR = 60.0  # then a child beyond --processes exits
+RESTART_PAUSE = 1.0  # keeps crashes from becoming a busy loop
+MAX_RESTART_PAUSE = 600.0  # between the imports that test whether the children must still be shared
+WARN_EVERY = 60.0
+FIRST_WAIT = 10.0  # the isolation wait of a job that has not lost a worker since it became a suspect
+OTHER_VERSION = 78  # the exit status of a child that does not speak the holder's protocol
+
+
+class Pool:
+    def __init__(self, options: Any, on_secret: Callable[..., None]) -> None:
+        self.children: list[Child] = []  # the oldest comes first
+        self.description: Json | None = None  # from the first child that has imported the application
+        self.must_share = False  # a further child cannot import the application
+        self.needs_response = False  # the holder has a question, and no child can answer it
+        self.is_stopping = False
+        self.has_failed = False
+        self._options = options
+        self._on_secret = on_secret
+        self._bound = 2 * options.processes + 2  # on the children that have jobs of one queue
+        self._max_isolated: int = options.max_isolated or options.processes + 2
+        self._waiting: list[Run] = []
+        self._will_assign = False
+        self._start_time = math.inf  # the duration of the first import
+        self._start_at = 0.0
+        self._pause = RESTART_PAUSE
+        self._next_suspect_at = 0.0
+        self._survives_suspects = False  # a suspect has ended its own child, and not the whole container
+        self._warn_at: dict[str, float] = {}
+
+    def is_set(self) -> bool:
+        """Makes the pool the `stop` of its workers."""
+        return self.is_stopping
+
+    def shut_down(self) -> None:
+        if not self.is_stopping:
+            self.is_stopping = True
+            for child in self.children:
+                child.is_retiring = False  # it may still have to provide a password or a token
+                child.send("shutdown")
+
+    def submit(self, run: Run) -> None:
+        self._waiting.append(run)
+        self._assign_soon()
+
+    def limit_take(self, topic: str, places: int) -> int:
+        """A queue takes jobs without a free slot only if they would cause a child to start at once."""
+        is_bound = self._spread_of(topic) >= self._bound
+        if not is_bound and monotonic() > self._start_at and not any(child.is_starting for child in self.children):
+            return places
+        slots = sum(self._free_slots(child) for child in self._candidates(topic))
+        if is_bound and not slots and monotonic() > self._warn_at.get(topic, 0):
+            self._warn_at[topic] = monotonic() + WARN_EVERY
+            message = 'queue "%s" waits, because its jobs are in %d processes, and none of these can take another job'
+            log.warning(message, topic, self._bound)
+        return int(min(places, slots))
+
+    def _spread_of(self, topic: str) -> int:
+        return sum(bool(child.queues[topic]) for child in self.children if not child.is_isolated)
+
+    def _free_slots(self, child: Child) -> float:
+        return math.inf if self.must_share else max(self._options.concurrency - len(child.runs), 0)
+
+    def _candidates(self, topic: str) -> list[Child]:
+        may_spread = len(self.children) < self._bound or self._spread_of(topic) < self._bound
+        usable = (child for child in self.children if child.takes_jobs and self._free_slots(child))
+        return [child for child in usable if may_spread or child.queues[topic]]
+
+    def _child_for(self, run: Run) -> Child | None:
+        """Balances the jobs over the oldest --processes children, and keeps the others as idle as possible."""
+        if run.is_suspect:
+            idle = (child for child in self.children if child.takes_jobs and not child.runs)
+            return next(idle, None) if self._has_turn(run) else None
+        candidates = self._candidates(run.topic)
+        if len(self.children) > self._options.processes and self._spread_of(run.topic) >= self._options.processes:
+            candidates = [child for child in candidates if child.queues[run.topic]] or candidates
+        preferred = [child for child in self.children if child.takes_jobs][: self._options.processes]
+        balanced = min((child for child in candidates if child in preferred), key=lambda c: len(c.runs), default=None)
+        return balanced or next(iter(candidates), None)
+
+    def _has_turn(self, suspect: Run) -> bool:
+        """Suspects take turns if a crash may end them all, because it would count as an attempt of each."""
+        isolated = [child for child in self.children if child.is_isolated]
+        if len(isolated) >= self._max_isolated:
+            return False
+        needs_solitude = suspect.lease.taken["isolation_wait_ms"] / 1000 > FIRST_WAIT
+        return not isolated or self._survives_suspects or not (needs_solitude or monotonic() < self._next_suspect_at)
+
+    def _assign_soon(self) -> None:
+        if self._waiting and not self._will_assign:
+            self._will_assign = True
+            asyncio.get_running_loop().call_soon(self._assign)
+
+    def _assign(self) -> None:
+        self._will_assign = False
+        runs, self._waiting = self._waiting, []
+        for run in runs:
+            if run.cannot_wait():
+                run.finish({})
+            elif child := self._child_for(run):
+                child.add(run)
+                if run.is_suspect and (wait := run.lease.taken["isolation_wait_ms"] / 1000) > FIRST_WAIT:
+                    self._next_suspect_at = monotonic() + wait
+            else:
+                self._waiting.append(run)
+
+    async def run(self) -> None:
+        """Runs until it is cancelled."""
+        while True:
+            self._start_missing()
+            ticked_at = monotonic()
+            await sleep(TICK)
+            elapsed = min(monotonic() - ticked_at, 1)  # leaves out the time in which this process was suspended
+            for child in list(self.children):
+                self._supervise(child, elapsed)
+            self._assign()
+            self._reap_orphans()
+
+    def _supervise(self, child: Child, elapsed: float) -> None:
+        status = child.process.poll()
+        if status is not None:
+            self._exited(child, status)
+            return
+        if child.description and not self.description:
+            self.description = child.description
+            self._start_time = child.age
+        working = [other for other in self.children if not other.is_starting and not other.ended_because]
+        self.must_share &= len(working) < 2
+        self._survives_suspects |= child.is_isolated and child.is_frozen
+        child.supervise(elapsed, self._start_time)
+        if child.idle_for > IDLE_FOR and sum(other.takes_jobs for other in working) > self._options.processes:
+            child.exit("the process is idle")
+
+    def _missing_children(self) -> int:
+        starting = sum(child.is_starting for child in self.children)
+        if not self.description:  # one child finds out whether the application can be imported
+            return 1 - len(self.children)
+        concurrency: int = self._options.concurrency
+        # A full child counts even if it is retiring, because its replacement would have nothing to do yet.
+        counted = sum(child.takes_jobs or len(child.runs) >= concurrency for child in self.children)
+        jobs = sum(not run.is_suspect and self._spread_of(run.topic) < self._bound for run in self._waiting)
+        suspects = sum(run.is_suspect and self._has_turn(run) for run in self._waiting)
+        free_for_suspects = self._max_isolated - sum(child.is_isolated for child in self.children)
+        is_overfull = any(len(child.runs) > concurrency for child in self.children)
+        for_jobs = math.ceil(jobs / concurrency) + min(suspects, free_for_suspects)
+        self.needs_response &= not any(child.responds for child in self.children)
+        needed: int = max(self._options.processes - counted, for_jobs, is_overfull, self.needs_response)
+        return min(needed, 1 if self.must_share else needed) - starting
+
+    def _start_missing(self) -> None:
+        if self.is_stopping or monotonic() < self._start_at or self._missing_children() <= 0:
+            return
+        is_quiet = self.must_share and any(not child.is_starting for child in self.children)
+        try:
+            self.children.append(Child(self._options, is_quiet, self._assign_soon, self._on_secret))
+        except OSError as error:
+            self._failed_to_start(f"a worker process cannot start: {error}")
+
+    def _exited(self, child: Child, status: int) -> None:
+        self.children.remove(child)
+        self._survives_suspects |= child.is_isolated
+        was_expected = bool(child.ended_because)
+        child.close(status)
+        what = f"worker process {child.process.pid} {describe_exit(status)}"
+        if was_expected and status:
+            log.warning("%s, because it could not exit by itself", what)
+        if self.is_stopping:
+            if not was_expected and child.runs:
+                log.error("%s during the shutdown", what)
+                self.has_failed = True
+        elif child.is_starting and status == OTHER_VERSION:
+            self._fail("another version of the fanfold package has been installed")
+        elif child.is_starting:
+            self._failed_to_start(what)
+        else:
+            self._pause = RESTART_PAUSE  # the child may have held a port that its replacement needs
+            self._start_at = monotonic() + (0 if was_expected else RESTART_PAUSE - child.age)
+            if not was_expected:
+                log.warning("%s; replacing it", what)
+
+    def _failed_to_start(self, what: str) -> None:
+        """Once the application has been imported, a failure to import it may be temporary."""
+        has_others = any(not child.is_starting for child in self.children)
+        if not self.description:
+            self._fail(f"{what}, and cannot work")
+        elif not _is_installed(self.description["source"]):
+            self._fail(f"{what}, because the application's files have been deleted")
+        elif not has_others:
+            log.warning("%s; replacing it", what)
+        elif not self.must_share:
+            self.must_share = True
+            log.warning("%s, so jobs share the existing processes; does the application open a port on import?", what)
+        self._pause = min(2 * self._pause, MAX_RESTART_PAUSE) if has_others else RESTART_PAUSE
+        self._start_at = monotonic() + self._pause
+
+    def _fail(self, problem: str) -> None:
+        log.error("%s; shutting down", problem)
+        self.has_failed = True
+        self.shut_down()
+
+    def _reap_orphans(self) -> None:
+        """In a container, process 1 inherits the subprocesses of children that have ended."""
+        with suppress(ChildProcessError):
+            while os.getpid() == 1 and (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)):
+                if any(child.process.pid == ended.si_pid for child in self.children):
+                    return  # its next poll needs the status
+                os.waitpid(ended.si_pid, 0)
+
+
+def _is_installed(source: str) -> bool:
+    try:
+        return all(os.path.exists(path) for path in (source, sys.executable, os.getcwd()))
+    except FileNotFoundError:  # from getcwd
+        return False

@@ -167,9 +167,28 @@ func (f *fetchCall) end(r *partition.FetchResult) int64 {
 	return r.HighWatermark
 }
 
+// redirectToLeader sends a client that reads from its own rack back to the leader if this node has no replica in sync,
+// as with a full disk. An error would not do, because franz-go keeps asking its preferred replica for half an hour.
+func (f *fetchCall) redirectToLeader(it *fetchItem) bool {
+	if f.rack() == "" {
+		return false
+	}
+	self := f.srv.node.NodeID()
+	leader := f.srv.node.Leader(it.topic.ID, it.number)
+	if leader.Node < 0 || leader.Node == self || slices.Contains(leader.InSync, self) {
+		return false
+	}
+	it.nearest = leader.Node
+	it.result = unknownPartition(nil)
+	return true
+}
+
 // readItem reads a partition, unless its topic is unknown.
 func (f *fetchCall) readItem(it *fetchItem, unknown error, room int) {
 	it.nearest, it.replica = -1, nil
+	if unknown == nil && f.redirectToLeader(it) {
+		return
+	}
 	err := unknown
 	if err == nil {
 		it.replica, err = f.srv.host.ReplicaOf(it.topic, it.number)

@@ -66,6 +66,46 @@ func TestClusterReplacesADamagedReplica(t *testing.T) {
 	})
 }
 
+// A consumer that reads from the follower in its rack returns to the leader when that follower falls out of sync.
+func TestConsumerLeavesAFollowerWithAFullDisk(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		var full atomic.Int32 // the node whose disk is full
+		disks := map[int32]diskFault{}
+		for id := int32(1); id <= 3; id++ {
+			disks[id] = func(op crashfs.Op) error {
+				if full.Load() == id && op.Kind == crashfs.OpWrite {
+					return syscall.ENOSPC
+				}
+				return nil
+			}
+		}
+		c := newMachine().cluster(t, 3, disks)
+		producer := c.client()
+		_, err := kadm.NewClient(producer).CreateTopic(t.Context(), 1, 3, nil, "near")
+		must(t, err)
+		c.publish(producer, "near", 0, 10)
+		c.awaitEverywhere("near", 10)
+		follower := 1 + c.awaitPreferred("near")%3
+		consumer := c.client(kgo.Rack(fmt.Sprintf("r%d", follower)), kgo.ConsumeTopics("near"))
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		read := 0
+		readUpTo := func(count int) {
+			for read < count && ctx.Err() == nil {
+				read += consumer.PollFetches(ctx).NumRecords()
+			}
+			if read != count {
+				t.Fatalf("read %d of %d records", read, count)
+			}
+		}
+		readUpTo(10)
+		full.Store(follower)
+		c.publish(producer, "near", 10, 20)
+		readUpTo(20)
+		full.Store(0)
+	})
+}
+
 // Damage at the end of a journal looks like an entry that was never written whole, and is cut. The
 // replica then lacks an entry before its batches, and finds out when the leader sends more.
 func TestClusterReplacesAReplicaThatLacksAnEntry(t *testing.T) {

@@ -190,7 +190,7 @@ func (p *Partition) SetConfig(cfg Config) { p.config.Store(&cfg) }
 func (p *Partition) SetReplicas(n int) { p.replicas.Store(int32(n)) }
 
 // MinInSync returns how many replicas must be in sync for a write with acks=all. That is min.insync.replicas, or
-// the number of replicas if that is lower, as in Kafka.
+// the number of replicas if that is lower, as in Kafka. It is not for use outside this module.
 func (p *Partition) MinInSync() int {
 	return min(p.config.Load().MinInsyncReplicas, int(p.replicas.Load()))
 }

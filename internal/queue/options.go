@@ -209,6 +209,7 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 		s.followClosings(image, last)
 		s.keeper.follow(image, last)
 		s.limiters.follow(image)
+		s.growth.follow(image)
 		last = image
 	}
 }

@@ -57,7 +57,7 @@ func (r *request) store(batch []queueapi.Message) ([]queueapi.Published, error) 
 		if err != nil {
 			return nil, err
 		}
-		published, err := r.queues.PublishWithToken(ctx, r.caller, topic, batch, token, age != nil)
+		published, err := r.queues.PublishWithToken(ctx, r.caller, topic, batch, token, age)
 		r.unsent = err != nil
 		return published, err
 	}

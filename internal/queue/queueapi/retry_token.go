@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"regexp"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -69,15 +70,22 @@ func (token RetryToken) producerIn(t *cluster.Topic, c Caller) producer {
 	return producer{id: int64(binary.BigEndian.Uint64(sum[:])), epoch: token.number, avoided: -1}
 }
 
+// repeatTransit is how much longer a repeat may have needed to reach this node than its first try.
+const repeatTransit = 2 * time.Second
+
 // PublishWithToken is Publish for a request that may be repeated. The messages of a partition succeed or fail together.
-// isRepeat says that an earlier request may have stored them.
-func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, messages []Message, token RetryToken, isRepeat bool) ([]Published, error) {
+// age is the time since the first try if an earlier request may have stored them, and otherwise nil.
+func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, messages []Message, token RetryToken, age *time.Duration) ([]Published, error) {
 	if _, err := s.enterWith(c, topic, messages); err != nil {
 		return nil, err
 	}
 	t, err := s.topicOf(ctx, topic)
 	if err != nil {
 		return nil, err
+	}
+	isRepeat := age != nil
+	if isRepeat && s.queues.HasGrown(t.ID, *age+repeatTransit) {
+		return nil, errorf(Conflict, "the publish is not repeated, because a job could run twice: topic %q has got more partitions since the first attempt", topic)
 	}
 	from := token.producerIn(t, c)
 	// A repeat must choose the same partition, and the next token chooses the next one.
@@ -120,10 +128,16 @@ func (p *publishing) tokenSequence(indexes []int) int32 {
 	var sum uint32
 	for _, index := range indexes {
 		m := &p.messages[index]
-		sum = crc32.Update(sum+uint32(len(m.Key)), castagnoli, m.Key)
-		sum = crc32.Update(sum+uint32(len(m.Value)), castagnoli, m.Value)
+		sum = addToChecksum(sum, m.Key)
+		sum = addToChecksum(sum, m.Value)
 	}
 	return int32(sum>>2) + 1 // never 0, and the batch's sequences do not wrap around
+}
+
+// addToChecksum mixes the field's length in first, so that an empty field changes the sum too.
+func addToChecksum(sum uint32, field []byte) uint32 {
+	const multiplier = 0x9e3779b1 // odd, so it loses no bit of the sum
+	return crc32.Update((sum+uint32(len(field))+1)*multiplier, castagnoli, field)
 }
 
 // checkEarlier compares messages with the batch that an earlier try has stored, and gives their results its timestamp.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -25,10 +26,12 @@ const joinCheck = 100 * time.Millisecond
 // despiteRebalance calls usual, which is a method of franz-go that waits while the member joins. That takes as long as
 // the slowest handler of any other member. So meanwhile it calls direct, which has the same effect, until one succeeds.
 func (r *reader) despiteRebalance(ctx context.Context, usual, direct func(context.Context) error) error {
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
 	ctx, cancel := context.WithTimeout(ctx, closeWithin)
 	defer cancel()
 	result := make(chan error, 1)
-	go func() { result <- usual(ctx) }()
+	waiting.Go(func() { result <- usual(ctx) })
 	ticker := time.NewTicker(joinCheck)
 	defer ticker.Stop()
 	for {
@@ -38,8 +41,6 @@ func (r *reader) despiteRebalance(ctx context.Context, usual, direct func(contex
 		case <-ticker.C:
 		}
 		if r.membership.state() == stateJoining && direct(ctx) == nil {
-			cancel()
-			<-result
 			return nil
 		}
 	}

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-from fanfold import Fanfold
+from fanfold import Fanfold, Message
 from rig import BINARY, Rig, is_running
 
 APPLICATION = """
@@ -83,6 +83,12 @@ def overrun():
     note("overrun")
     while current_job()._lease.stop_reason is None:  # it does not look at job.stopped
         time.sleep(0.02)
+
+@tasks.task(queue="q")
+def obey():
+    note("obey")
+    current_job().stopped.wait()
+    note("stopped", code=current_job().stop_reason.code)
 
 @tasks.task(queue="q")
 def orphan():
@@ -840,6 +846,37 @@ class Pooling(Processes):
         self.write("gate")
         self.events("held", 6)
         self.stop(worker)
+
+    def test_a_queue_of_crashing_jobs_does_not_take_the_process_of_a_busy_queue(self):
+        self.client.declare("q", max_deliveries=1)
+        self.client.declare("other")
+        self.client.publish_batch("other", [Message({}, headers={"fanfold.task": "quick"})] * 20_000)
+        self.worker()
+        self.events("quick")
+        for _ in range(3):
+            self.enqueue("crash")
+        crashed = {event["pid"] for event in self.events("crash", 3)}
+        self.assertEqual(crashed & {self.events("quick")[0]["pid"]}, set())
+
+    def test_after_a_slow_start_a_spare_process_is_kept(self):
+        self.write("app.py", APPLICATION + "time.sleep(1)")
+        self.client.declare("q", max_running_time=5, max_deliveries=1)  # so a job waits for half a second
+        self.enqueue("hold", "other")
+        self.worker()
+        self.events("hold")
+        self.enqueue("quick")
+        self.events("quick")
+        self.enqueue("crash")
+        self.events("crash")
+        self.await_log("has started", 3)  # although no job waits
+
+    def test_a_job_is_told_to_stop_while_the_main_process_is_suspended(self):
+        self.client.declare("q", visibility=3)
+        self.enqueue("obey")
+        worker = self.worker()
+        self.events("obey")
+        worker.send_signal(signal.SIGSTOP)
+        self.assertEqual(self.events("stopped")[0]["code"], "lease_ended")
 
     def test_large_jobs_and_results_pass_the_pipes(self):
         self.client.declare("q", keep_results=600)

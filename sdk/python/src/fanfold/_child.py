@@ -26,6 +26,7 @@ from ._tasks import running_job
 from ._threads import in_thread
 from ._wire import FanfoldError, Json
 
+MIN_HOLDER_SILENCE = 3.0  # a holder that is silent for longer is suspended, as after Ctrl-Z, and extends no lease
 REPORT_WITHIN = 1.0  # how long the on_failure hook may delay the end of a hanging task
 
 
@@ -55,6 +56,8 @@ class TaskProcess:
         self._shutdown = Event()
         self._monitor = LoopMonitor()
         self._warned_of_wait = False
+        self._unheard_for = 0.0  # counted in beats, which leaves out the time in which this process is frozen
+        self._hooks: set[asyncio.Task[None]] = set()  # the calls of on_failure for hanging jobs
         for pipe in self._pipes:
             os.set_inheritable(pipe, False)
         for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGHUP):
@@ -103,24 +106,35 @@ class TaskProcess:
         methods: dict[str, Any] = {
             "run": self._start,
             "stop": self._stop,
+            "beat": self._hear_holder,
             "shutdown": self._shutdown.set,
             "report_hang": lambda receipt: spawn(self._report_hang(receipt)),
             "secret": lambda name: spawn(self._send_secret(name)),
             "exit": lambda: spawn(self._exit()),
         }
-        self._hooks: set[asyncio.Task[None]] = set()
         Reader(self._pipes[0], methods)
         self._send("ready", description)
         while True:
             await sleep(BEAT)
             self._monitor.tick(BEAT)
+            self._unheard_for += BEAT
             for call in list(self._calls.values()):
-                call.cancel_if_stopped()
-                if monotonic() - call.since > START_WITHIN and call.claim():
-                    self._ended(call)
+                self._check(call)
             blocked_for = self._monitor.blocked_for
             stalled = [receipt for receipt, call in list(self._calls.items()) if blocked_for and call.needs_loop]
             self._send("beat", blocked_for, stalled, self._problem())
+
+    def _hear_holder(self) -> None:
+        self._unheard_for = 0
+
+    def _check(self, call: Call) -> None:
+        lease = call.leases[0]
+        if self._unheard_for > max(lease.visibility - lease.interval, MIN_HOLDER_SILENCE):
+            doubt = "the worker's main process does not respond, so the job may run again"
+            lease.stop(FanfoldError("lease_ended", doubt), sure=False)
+        call.cancel_if_stopped()
+        if monotonic() - call.since > START_WITHIN and call.claim():
+            self._ended(call)
 
     def _problem(self) -> str | None:
         """Returns why this process should get no more jobs."""
@@ -132,6 +146,7 @@ class TaskProcess:
         lease = Lease(taken, monotonic(), outcomes, self._shutdown, keep_results)
         lease.is_last_attempt = is_last_attempt
         call = Call([lease])
+        self._hear_holder()
         self._calls[taken["receipt"]] = call
         try:
             self._handlers.start(call, len(self._calls))

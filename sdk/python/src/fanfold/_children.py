@@ -61,6 +61,7 @@ class Child:
         self.retries: dict[str, Retries] = {}
         self.runs: dict[str, Run] = {}  # by receipt; this includes abandoned jobs
         self.queues: Counter[str] = Counter()  # how many of these belong to each queue
+        self.last_run: Run | None = None
         self.is_shared: bool = options.concurrency > 1  # so a crash or a freeze does not show which job is at fault
         self.is_isolated = False  # it is reserved for a suspect
         self.is_retiring = False
@@ -74,6 +75,7 @@ class Child:
         self._blocked_for = 0.0
         self._blocked_jobs: list[str] = []  # the receipts of those that need the event loop
         self._jobs_done = 0
+        self._beat_at = 0.0
         self._options = options
         self._changed = changed
         with ExitStack() as ours, ExitStack() as theirs:
@@ -120,6 +122,7 @@ class Child:
         self.is_shared |= bool(self.runs)
         self.is_isolated = run.is_suspect
         self.idle_for = 0
+        self.last_run = run
         self.runs[run.receipt] = run
         self.queues[run.topic] += 1
         run.start(self)
@@ -180,6 +183,9 @@ class Child:
                 log.warning("worker process %d is still importing after %.0f seconds", self.process.pid, self.age)
                 self.process.kill()
         else:
+            if self.runs and self.age > self._beat_at:
+                self._beat_at = self.age + 2 * BEAT
+                self.send("beat")
             while self.signals:
                 self.process.send_signal(self.signals.pop(0))
             if max(self._silent_for, self._blocked_for) > limit:

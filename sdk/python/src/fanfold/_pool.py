@@ -11,7 +11,7 @@ from typing import Any
 from ._children import Child, describe_exit
 from ._clock import monotonic, sleep
 from ._log import log
-from ._pooled_worker import Run
+from ._pooled_worker import WAIT_FOR_CHILD, Run
 from ._wire import Json
 from ._worker import TICK
 
@@ -36,6 +36,9 @@ class Pool:
         self._bound = 2 * options.processes + 2  # on the children that have jobs of one queue
         self._max_isolated: int = options.max_isolated or options.processes + 2
         self._waiting: list[Run] = []
+        # A returned job has used up a permit of its queue's rate, so a slow import must begin before the next take.
+        self._keeps_spare = False
+        self._lacks_slot = False  # a queue has a free place, but no child for it
         self._will_assign = False
         self._start_time = math.inf  # the duration of the first import
         self._start_at = 0.0
@@ -62,9 +65,11 @@ class Pool:
     def limit_take(self, topic: str, places: int) -> int:
         """A queue takes jobs without a free slot only if they would cause a child to start at once."""
         is_bound = self._spread_of(topic) >= self._bound
-        if not is_bound and monotonic() > self._start_at and not any(child.is_starting for child in self.children):
-            return places
         slots = sum(self._free_slots(child) for child in self._candidates(topic))
+        self._lacks_slot |= not slots and not is_bound
+        can_start = monotonic() > self._start_at and not any(child.is_starting for child in self.children)
+        if can_start and not is_bound and (slots or not self._keeps_spare):
+            return places
         if is_bound and not slots and monotonic() > self._warn_at.get(topic, 0):
             self._warn_at[topic] = monotonic() + WARN_EVERY
             message = 'queue "%s" waits, because its jobs are in %d processes, and none of these can take another job'
@@ -80,14 +85,23 @@ class Pool:
     def _candidates(self, topic: str) -> list[Child]:
         may_spread = len(self.children) < self._bound or self._spread_of(topic) < self._bound
         usable = (child for child in self.children if child.takes_jobs and self._free_slots(child))
-        return [child for child in usable if may_spread or child.queues[topic]]
+        allowed = (child for child in usable if may_spread or child.queues[topic])
+        return [child for child in allowed if self._owner_of(child) in (None, topic)]
+
+    def _owner_of(self, child: Child) -> str | None:
+        """A busy queue keeps its child. Otherwise the crashes of another queue would cost it an import for each job."""
+        last = child.last_run
+        if not last or child.is_shared or self.must_share or not last.has_backlog():
+            return None
+        return last.topic if self._spread_of(last.topic) < self._options.processes else None
 
     def _child_for(self, run: Run) -> Child | None:
         """Balances the jobs over the oldest --processes children, and keeps the others as idle as possible."""
-        if run.is_suspect:
-            idle = (child for child in self.children if child.takes_jobs and not child.runs)
-            return next(idle, None) if self._has_turn(run) else None
         candidates = self._candidates(run.topic)
+        if run.is_suspect:
+            return next((child for child in candidates if not child.runs), None) if self._has_turn(run) else None
+        if self._options.concurrency == 1 and not self.must_share:
+            return max(candidates, key=lambda child: self._owner_of(child) == run.topic, default=None)
         if len(self.children) > self._options.processes and self._spread_of(run.topic) >= self._options.processes:
             candidates = [child for child in candidates if child.queues[run.topic]] or candidates
         preferred = [child for child in self.children if child.takes_jobs][: self._options.processes]
@@ -111,7 +125,10 @@ class Pool:
         self._will_assign = False
         runs, self._waiting = self._waiting, []
         for run in runs:
-            if run.cannot_wait():
+            if run.is_cancelled():
+                run.finish({})
+            elif run.has_waited_too_long():
+                self._keeps_spare |= not run.is_suspect and any(child.is_starting for child in self.children)
                 run.finish({})
             elif child := self._child_for(run):
                 child.add(run)
@@ -124,6 +141,7 @@ class Pool:
         """Runs until it is cancelled."""
         while True:
             self._start_missing()
+            self._lacks_slot = False  # the workers ask again at each of their ticks
             ticked_at = monotonic()
             await sleep(TICK)
             elapsed = min(monotonic() - ticked_at, 1)  # leaves out the time in which this process was suspended
@@ -140,12 +158,18 @@ class Pool:
         if child.description and not self.description:
             self.description = child.description
             self._start_time = child.age
+            self._keeps_spare = child.age > WAIT_FOR_CHILD
         working = [other for other in self.children if not other.is_starting and not other.ended_because]
         self.must_share &= len(working) < 2
         self._survives_suspects |= child.is_isolated and child.is_frozen
         child.supervise(elapsed, self._start_time)
-        if child.idle_for > IDLE_FOR and sum(other.takes_jobs for other in working) > self._options.processes:
+        if child.idle_for > IDLE_FOR and self._is_surplus(child):
             child.exit("the process is idle")
+
+    def _is_surplus(self, child: Child) -> bool:
+        others = [other for other in self.children if other.takes_jobs and other is not child]
+        has_spare = any(other.idle_for > IDLE_FOR for other in others)
+        return len(others) >= self._options.processes and (has_spare or not self._keeps_spare)
 
     def _missing_children(self) -> int:
         starting = sum(child.is_starting for child in self.children)
@@ -160,7 +184,8 @@ class Pool:
         is_overfull = any(len(child.runs) > concurrency for child in self.children)
         for_jobs = math.ceil(jobs / concurrency) + min(suspects, free_for_suspects)
         self.needs_response &= not any(child.responds for child in self.children)
-        needed: int = max(self._options.processes - counted, for_jobs, is_overfull, self.needs_response)
+        needs_one = is_overfull or self.needs_response or (self._keeps_spare and self._lacks_slot)
+        needed: int = max(self._options.processes - counted, for_jobs, needs_one)
         return min(needed, 1 if self.must_share else needed) - starting
 
     def _start_missing(self) -> None:

@@ -39,12 +39,15 @@ class Run:
         self._child: Child | None = None  # it is set once the child has the job
         self._forwarded: object = None
 
-    def cannot_wait(self) -> bool:
-        lease = self.lease
-        patience = min(WAIT_FOR_CHILD, WAIT_SHARE * (lease.overruns_at - self._call.since))
-        return self._is_cancelled() or monotonic() > self._call.since + patience
+    def has_waited_too_long(self) -> bool:
+        patience = min(WAIT_FOR_CHILD, WAIT_SHARE * (self.lease.overruns_at - self._call.since))
+        return monotonic() > self._call.since + patience
 
-    def _is_cancelled(self) -> bool:
+    def has_backlog(self) -> bool:
+        """Whether its queue probably has another job."""
+        return not self._worker._is_idle
+
+    def is_cancelled(self) -> bool:
         return self._has_ended or self._worker._must_stop() or self.lease.stop_reason is not None
 
     def start(self, child: Child) -> None:
@@ -54,7 +57,7 @@ class Run:
             self._send(child)
 
     async def _start_alone(self, child: Child) -> None:
-        if await self._worker._confirm_alone(self.lease, self._is_cancelled):
+        if await self._worker._confirm_alone(self.lease, self.is_cancelled):
             log.warning("job %s may have crashed its earlier workers, so it gets a process of its own", self.lease.name)
             self._send(child)
         elif not self._has_ended:

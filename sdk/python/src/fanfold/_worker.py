@@ -88,6 +88,7 @@ class Worker(ABC):
         self._grace = math.inf if grace is None else seconds("grace", grace)
         self._stop = stop
         self._stopping = False
+        self._is_idle = False  # the last take has returned no job
         path = partial(queue_path, topic, group)
         self._leases = Leases(transport, path)
         self._takes = Takes(transport, topic, path, self._leases, self._start)
@@ -204,7 +205,6 @@ class Worker(ABC):
             await sleep(TICK)
 
     async def _take_until_stopped(self) -> None:
-        idle = False
         failures = 0
         while not self._must_stop():
             free = self._wanted_calls()
@@ -213,14 +213,14 @@ class Worker(ABC):
                 await self._freed.wait()
                 continue
             per_call = 1 if self._singles_given_back else self._batch_size
-            leases = await self._takes.take(min(free * per_call, MAX_BATCH), idle)
+            leases = await self._takes.take(min(free * per_call, MAX_BATCH), self._is_idle)
             if leases is None:
                 await backoff(failures)
                 failures += 1
                 continue
             failures = 0
-            idle = not leases
-            self._singles_given_back = 0 if idle else max(self._singles_given_back - len(leases), 0)
+            self._is_idle = not leases
+            self._singles_given_back = 0 if self._is_idle else max(self._singles_given_back - len(leases), 0)
             await self._start(leases)
             if self._last_attempt_given_back:
                 await self._wait_for_last_attempt()

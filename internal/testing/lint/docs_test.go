@@ -230,15 +230,15 @@ func codeOf(text string) string {
 
 // notOurs are names with dots that are no settings of a broker: settings of clients, mostly.
 var notOurs = []string{
-	"batch.size", "cluster.local", "group.instance.id", "group.protocol", "group.version", "linger.ms", "max.poll.interval.ms", "session.timeout.ms",
+	"batch.size", "client.rack", "cluster.local", "group.instance.id", "group.protocol", "group.version", "linger.ms", "max.poll.interval.ms", "session.timeout.ms",
 	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
 	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
 	"fanfold.priority", "fanfold.ttl", "fanfold.result", "fanfold.ending",
-	"job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
+	"job.arguments", "job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
 	"fanfold.task", "fanfold.testing", "django.tasks", "context.attempt", "fanfold.unset", // of tasks
 	"client.cancel", "client.retry", "job.name", "request.retries", "self.request", // in the comparison with Celery and BullMQ
 	"conf.d", "nginx.conf",
-	"a.example", "b.example", "c.example", "broker.example", "jobs.py", "web.py", "web.password", "mailer.password", // example hosts and files
+	"a.example", "b.example", "c.example", "broker.example", "jobs.py", "manage.py", "web.py", "web.password", "mailer.password", // example hosts and files
 	"confirms.level", "fanfold.feature.level", // of the protocol between nodes, and of UpdateFeatures
 	"fanfold.id", "fanfold.origin", "fanfold.redriven", "fanfold.schedule", "fanfold.schedule.tick",
 	"aws.message.id", "aws.sender", "aws.trace", "fanfold.body.encoding",

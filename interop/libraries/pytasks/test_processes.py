@@ -224,6 +224,13 @@ class Processes(Rig):
     def worker(self, flags="", application="app:tasks"):
         return self.start("-m", "fanfold", "worker", application, *flags.split())
 
+    def worker_with(self, constant):
+        """Shortens one of the pool's times."""
+        program = (
+            f"import runpy, fanfold._pool\nfanfold._pool.{constant}\nrunpy.run_module('fanfold', run_name='__main__')"
+        )
+        return self.start("-c", program, "worker", "app:tasks")
+
     def enqueue(self, task, queue="q", **arguments):
         self.client.declare(queue)
         return self.client.publish(queue, arguments, headers={"fanfold.task": task}).name
@@ -589,18 +596,14 @@ class Retiring(Processes):
         self.assertEqual(len(self.events("grow")), 5)
 
     def test_an_extra_process_exits_when_it_is_idle(self):
-        self.write(
-            "impatient.py",
-            "import runpy, fanfold._pool; fanfold._pool.IDLE_FOR = 1; runpy.run_module('fanfold', run_name='__main__')",
-        )
         self.enqueue("hold")
         self.enqueue("hold", "other")
-        self.start("impatient.py", "worker", "app:tasks")
+        self.worker_with("IDLE_FOR = 1")
         children = self.events("hold", 2)
         self.write("gate")
         self.soon(lambda: sum(is_running(child["pid"]) for child in children) == 1)
         self.enqueue("quick")
-        self.assertIn(self.events("quick")[0]["pid"], [child["pid"] for child in children])
+        self.assertEqual(self.events("quick")[0]["pid"], self.events("import")[0]["pid"])
 
     def test_a_process_is_replaced_after_a_number_of_tasks(self):
         for _ in range(6):
@@ -756,14 +759,14 @@ class Freezing(Processes):
         self.client.declare("q", visibility=3600)
         self.replaced("block_loop", "block", "--freeze-timeout 5s")
 
-    def test_a_frozen_child_gets_no_jobs_and_may_still_finish_its_own(self):
+    def test_a_frozen_child_keeps_its_lease_and_may_still_finish_its_job(self):
         self.client.declare("q", visibility=2)
         self.enqueue("hold")
         worker = self.worker("--concurrency 2")
         [frozen] = self.events("hold")
         os.kill(frozen["pid"], signal.SIGSTOP)
-        self.await_log("has started", 2)
-        self.enqueue("neighbour", "other")
+        for _ in range(2):  # one may fill the frozen child's other slot
+            self.enqueue("neighbour", "other")
         self.events("neighbour")
         os.kill(frozen["pid"], signal.SIGCONT)
         self.write("gate")
@@ -907,6 +910,27 @@ class Pooling(Processes):
         self.assertEqual(self.log().count("jobs share the existing processes"), 1)
         self.assertEqual(self.log().count("Address already in use"), 1)
 
+    def test_an_application_that_waits_for_a_lock_shares_one_process(self):
+        self.write("app.py", APPLICATION + "import fcntl; lock = open('lock', 'w'); fcntl.flock(lock, fcntl.LOCK_EX)")
+        self.enqueue("hold", "other")
+        self.enqueue("hold")
+        self.worker_with("BLOCKED_IMPORT = 1")
+        self.assertEqual(len({event["pid"] for event in self.events("hold", 2)}), 1)
+        self.await_log("is still importing the application, so jobs share")
+
+    def test_jobs_share_processes_only_while_imports_fail(self):
+        for _ in range(2):
+            self.enqueue("hold", "other")
+        self.worker("--processes 2")
+        self.events("hold", 2)
+        self.write("app.py", "raise ConnectionError('the database is down')")
+        self.enqueue("quick")
+        self.events("quick")
+        self.write("app.py", APPLICATION)
+        self.await_log("jobs no longer share")
+        self.enqueue("hold")
+        self.assertEqual(len({event["pid"] for event in self.events("hold", 3)}), 3)
+
     def test_a_worker_whose_files_were_deleted_exits(self):
         self.write("release/app.py", APPLICATION)
         self.enqueue("hold", "other")
@@ -926,6 +950,9 @@ import pathlib, socket, ssl, tempfile
 def secret():
     note("secret")
     return pathlib.Path("password").read_text()
+
+def from_bytes():
+    return ssl.create_default_context(cadata=ssl.PEM_cert_to_DER_cert(pathlib.Path("data/security/ca.crt").read_text()))
 
 def from_temporary_file():
     with tempfile.NamedTemporaryFile() as file:
@@ -965,12 +992,13 @@ class Connecting(Processes):
         self.assertEqual(len(self.events("import")), 1)
         self.stop(worker)
 
-    def test_a_context_that_cannot_be_rebuilt_is_imported(self):
-        self.enqueue("quick")
-        worker = self.work_with("password=secret, tls=from_temporary_file()")
-        self.events("quick")
-        self.assertIn(worker.pid, [event["pid"] for event in self.events("import")])
-        self.stop(worker)
+    def test_the_certificates_may_come_from_a_temporary_file_or_from_bytes(self):
+        for count, context in enumerate(["from_temporary_file()", "from_bytes()"], 1):
+            self.enqueue("quick")
+            worker = self.work_with(f"password=secret, tls={context}")
+            self.events("quick", count)
+            self.assertEqual(len(self.events("import")), count)
+            self.stop(worker)
 
     def test_the_holder_trusts_no_more_than_the_application(self):
         self.exits(self.work_with("password=secret, tls=ssl.create_default_context()"), 1, "CERTIFICATE_VERIFY_FAILED")

@@ -138,7 +138,7 @@ class TaskProcess:
 
     def _problem(self) -> str | None:
         """Returns why this process should get no more jobs."""
-        if signalled():
+        if signalled() and not self._shutdown:
             return "has received a signal to stop"
         return self._monitor.thread_problem() or _excess_memory(self._max_memory)
 

@@ -62,9 +62,10 @@ class Child:
         self.runs: dict[str, Run] = {}  # by receipt; this includes abandoned jobs
         self.queues: Counter[str] = Counter()  # how many of these belong to each queue
         self.last_run: Run | None = None
-        self.is_shared: bool = options.concurrency > 1  # so a crash or a freeze does not show which job is at fault
+        self.is_shared = False  # if it is, a crash or a freeze does not show which job is at fault
         self.is_isolated = False  # it is reserved for a suspect
         self.is_retiring = False
+        self.is_extra = False  # it is beyond --processes, and exits when it is idle
         self.ended_because: str | None = None  # why the holder has told it to exit
         self.signals: list[int] = []  # to forward once it has started, because SIGUSR1 kills until it has a handler
         # These times leave out those in which the holder is suspended.
@@ -118,8 +119,13 @@ class Child:
     def takes_jobs(self) -> bool:
         return self.responds and not (self.is_retiring or self.is_isolated or self._blocked_for > STALLED_AFTER)
 
+    @property
+    def is_full(self) -> bool:
+        concurrency: int = self._options.concurrency
+        return len(self.runs) >= concurrency
+
     def add(self, run: Run) -> None:
-        self.is_shared |= bool(self.runs)
+        self.is_shared = self._options.concurrency > 1 or bool(self.runs)
         self.is_isolated = run.is_suspect
         self.idle_for = 0
         self.last_run = run

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from ._application import Application
+from ._client import _Client
 from ._log import log
 
 BYTES = {"MiB": 1 << 20, "GiB": 1 << 30, "MB": 10**6, "GB": 10**9}
@@ -89,10 +90,13 @@ def _log_unless_configured() -> None:
         log.setLevel(log.level or logging.INFO)
 
 
-def run_worker(options: argparse.Namespace, load: Callable[[], Application], module: str) -> int:
+def run_worker(
+    options: argparse.Namespace, load: Callable[[], Application], module: str, client: _Client | None = None
+) -> int:
     """Runs the holder or a child, and returns its exit status.
 
-    `load` imports and checks the application, which `module` is a part of. Normally only a child calls it.
+    Only a child calls `load`, which imports and checks the application. `module` is a part of the application.
+    `client` is the application's client, if this process has created it already.
     """
     if os.name != "posix":
         sys.exit("worker processes need Linux, macOS or another Unix system")
@@ -107,7 +111,7 @@ def run_worker(options: argparse.Namespace, load: Callable[[], Application], mod
     arguments = json.loads(os.environ.pop(CHILD_ARGUMENTS, "null"))
     if arguments is None:
         _log_unless_configured()
-        return Holder(options).run(load)
+        return Holder(options).run(client)
     if arguments.get("protocol") != PROTOCOL:
         print("the worker was started with another version of the fanfold package; restart it", file=sys.stderr)
         return OTHER_VERSION

@@ -5,13 +5,11 @@ It takes, extends and acknowledges all jobs, and passes them to child processes 
 
 import asyncio
 import signal
-from collections.abc import Callable, Coroutine
 from concurrent import futures
 from contextlib import suppress
 from typing import Any
 
 from . import _background
-from ._application import Application
 from ._background import WAKE_EVERY, spawn, submit, until
 from ._client import _Client
 from ._clock import monotonic
@@ -22,18 +20,11 @@ from ._pool import Pool
 from ._pooled_worker import PooledWorker
 from ._signals import ECHO
 from ._task_queues import Creation, TaskQueues
-from ._wire import FanfoldError, Json, T
+from ._wire import FanfoldError, Json
 
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
 FRESH_SECRET_WITHIN = 0.5  # after this time, a request uses the previous password or token
 ABORT_WITHIN = 2.0  # how long the holder may take to return its jobs after a second signal
-
-
-def _wait_for(work: Coroutine[Any, Any, T]) -> T:
-    result = submit(work)
-    while not result.done():
-        futures.wait([result], timeout=WAKE_EVERY)
-    return result.result()
 
 
 class Holder:
@@ -45,28 +36,23 @@ class Holder:
         self._signalled_at: float | None = None
         self._is_aborted = False
 
-    def run(self, load: Callable[[], Application]) -> int:
-        """Works until a shutdown, and returns the exit status."""
+    def run(self, client: _Client | None) -> int:
+        """Returns the exit status after a shutdown. `client` is the application's, if this process has it."""
         handled = FORWARDED if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN else (*FORWARDED, signal.SIGHUP)
-        self._listen(handled)
+        loop = _background.loop()
+        for number in handled:
+            signal.signal(number, lambda got, _: loop.call_soon_threadsafe(self._on_signal, got))
+        work = submit(self._work(client))
         try:
-            if description := _wait_for(self._start()):
-                client = connect(description["client"], self._secret) if description["client"] else load().queues.client
-                self._listen(handled)  # the application may have replaced the handlers
-                _wait_for(self._work(client, description))
+            while not work.done():
+                futures.wait([work], timeout=WAKE_EVERY)
+            work.result()
         except FanfoldError as error:
             log.error("the worker cannot work: %s", error)
             self._pool.has_failed = True
-        finally:
-            _wait_for(self._end_children())
         for number in handled:
             signal.signal(number, signal.SIG_IGN)  # a late signal must not replace the exit status
         return int(self._pool.has_failed)
-
-    def _listen(self, numbers: tuple[int, ...]) -> None:
-        loop = _background.loop()
-        for number in numbers:
-            signal.signal(number, lambda got, _: loop.call_soon_threadsafe(self._on_signal, got))
 
     def _on_signal(self, number: int) -> None:
         children = self._pool.children
@@ -84,12 +70,23 @@ class Holder:
             for child in children:
                 child.process.kill()
 
-    async def _start(self) -> Json | None:
-        self._supervision = spawn(self._pool.run())
-        await until(lambda: self._pool.description or self._pool.is_stopping or self._supervision.done())
-        return self._pool.description
+    async def _work(self, client: _Client | None) -> None:
+        pool = self._pool
+        supervision = spawn(pool.run())
+        supervision.add_done_callback(lambda _: pool.shut_down())  # after an internal error
+        try:
+            await until(lambda: pool.description or pool.is_stopping)
+            if pool.description:
+                await self._serve(client or connect(pool.description["client"], self._secret), pool.description)
+        finally:
+            pool.shut_down()
+            for child in pool.children:
+                child.exit("the worker has shut down")
+            await until(lambda: not pool.children or supervision.done())
+            if not supervision.cancel():
+                supervision.result()
 
-    async def _work(self, client: _Client, description: Json) -> None:
+    async def _serve(self, client: _Client, description: Json) -> None:
         def make_worker(queue: str, delivery_limit: int | None) -> PooledWorker:
             return PooledWorker(
                 self._pool,
@@ -103,20 +100,11 @@ class Holder:
 
         queues = TaskQueues(client, Creation(*description["creation"]))
         work = spawn(queues.work(description["attempts"], make_worker, self._pool))
-        while not work.done() and not self._is_aborted and not self._supervision.done():
+        while not work.done() and not self._is_aborted:
             await asyncio.wait([work], timeout=WAKE_EVERY)
         await asyncio.wait([work], timeout=ABORT_WITHIN)
         if work.done():
             work.result()
-
-    async def _end_children(self) -> None:
-        self._pool.shut_down()
-        for child in self._pool.children:
-            child.exit("the worker has shut down")
-        await until(lambda: not self._pool.children or self._supervision.done())
-        if self._supervision.done():
-            self._supervision.result()
-        self._supervision.cancel()
 
     def _secret(self, name: str) -> str | FanfoldError:
         """Is called in a thread of its own, in place of the application's function."""

@@ -17,7 +17,8 @@ from ._worker import TICK
 
 IDLE_FOR = 60.0  # then a child beyond --processes exits
 RESTART_PAUSE = 1.0  # keeps crashes from becoming a busy loop
-MAX_RESTART_PAUSE = 600.0  # between the imports that test whether the children must still be shared
+MAX_PROBE_PAUSE = 300.0  # between the imports that test whether the children must still be shared
+BLOCKED_IMPORT = 30.0  # an import that takes this much longer than usual probably waits for a lock
 WARN_EVERY = 60.0
 FIRST_WAIT = 10.0  # the isolation wait of a job that has not lost a worker since it became a suspect
 OTHER_VERSION = 78  # the exit status of a child that does not speak the holder's protocol
@@ -35,6 +36,7 @@ class Pool:
         self._on_secret = on_secret
         self._bound = 2 * options.processes + 2  # on the children that have jobs of one queue
         self._max_isolated: int = options.max_isolated or options.processes + 2
+        self._starting: set[Child] = set()
         self._waiting: list[Run] = []
         # A returned job has used up a permit of its queue's rate, so a slow import must begin before the next take.
         self._keeps_spare = False
@@ -42,7 +44,7 @@ class Pool:
         self._will_assign = False
         self._start_time = math.inf  # the duration of the first import
         self._start_at = 0.0
-        self._pause = RESTART_PAUSE
+        self._shared_since = 0.0
         self._next_suspect_at = 0.0
         self._survives_suspects = False  # a suspect has ended its own child, and not the whole container
         self._warn_at: dict[str, float] = {}
@@ -55,7 +57,6 @@ class Pool:
         if not self.is_stopping:
             self.is_stopping = True
             for child in self.children:
-                child.is_retiring = False  # it may still have to provide a password or a token
                 child.send("shutdown")
 
     def submit(self, run: Run) -> None:
@@ -67,7 +68,7 @@ class Pool:
         is_bound = self._spread_of(topic) >= self._bound
         slots = sum(self._free_slots(child) for child in self._candidates(topic))
         self._lacks_slot |= not slots and not is_bound
-        can_start = monotonic() > self._start_at and not any(child.is_starting for child in self.children)
+        can_start = monotonic() > self._start_at and not self._starting
         if can_start and not is_bound and (slots or not self._keeps_spare):
             return places
         if is_bound and not slots and monotonic() > self._warn_at.get(topic, 0):
@@ -96,17 +97,17 @@ class Pool:
         return last.topic if self._spread_of(last.topic) < self._options.processes else None
 
     def _child_for(self, run: Run) -> Child | None:
-        """Balances the jobs over the oldest --processes children, and keeps the others as idle as possible."""
+        """Balances the jobs over the permanent children, and keeps the extra ones as idle as possible."""
         candidates = self._candidates(run.topic)
         if run.is_suspect:
             return next((child for child in candidates if not child.runs), None) if self._has_turn(run) else None
-        if self._options.concurrency == 1 and not self.must_share:
-            return max(candidates, key=lambda child: self._owner_of(child) == run.topic, default=None)
-        if len(self.children) > self._options.processes and self._spread_of(run.topic) >= self._options.processes:
-            candidates = [child for child in candidates if child.queues[run.topic]] or candidates
-        preferred = [child for child in self.children if child.takes_jobs][: self._options.processes]
-        balanced = min((child for child in candidates if child in preferred), key=lambda c: len(c.runs), default=None)
-        return balanced or next(iter(candidates), None)
+        has_spread = self._spread_of(run.topic) >= self._options.processes
+
+        def cost(child: Child) -> tuple[bool, bool, bool, int]:
+            spreads_further = has_spread and not child.queues[run.topic]
+            return not self._owner_of(child), spreads_further, child.is_extra, 0 if child.is_extra else len(child.runs)
+
+        return min(candidates, key=cost, default=None)
 
     def _has_turn(self, suspect: Run) -> bool:
         """Suspects take turns if a crash may end them all, because it would count as an attempt of each."""
@@ -128,7 +129,7 @@ class Pool:
             if run.is_cancelled():
                 run.finish({})
             elif run.has_waited_too_long():
-                self._keeps_spare |= not run.is_suspect and any(child.is_starting for child in self.children)
+                self._keeps_spare |= not run.is_suspect and bool(self._starting)
                 run.finish({})
             elif child := self._child_for(run):
                 child.add(run)
@@ -155,50 +156,71 @@ class Pool:
         if status is not None:
             self._exited(child, status)
             return
-        if child.description and not self.description:
-            self.description = child.description
-            self._start_time = child.age
-            self._keeps_spare = child.age > WAIT_FOR_CHILD
-        working = [other for other in self.children if not other.is_starting and not other.ended_because]
-        self.must_share &= len(working) < 2
+        if child in self._starting:
+            self._follow_start(child)
         self._survives_suspects |= child.is_isolated and child.is_frozen
         child.supervise(elapsed, self._start_time)
         if child.idle_for > IDLE_FOR and self._is_surplus(child):
             child.exit("the process is idle")
 
-    def _is_surplus(self, child: Child) -> bool:
-        others = [other for other in self.children if other.takes_jobs and other is not child]
-        has_spare = any(other.idle_for > IDLE_FOR for other in others)
-        return len(others) >= self._options.processes and (has_spare or not self._keeps_spare)
+    def _follow_start(self, child: Child) -> None:
+        has_others = len(self.children) > len(self._starting)
+        if child.is_starting:
+            if has_others and child.age > 2 * self._start_time + BLOCKED_IMPORT:
+                self._share(f"worker process {child.process.pid} is still importing the application")
+            return
+        self._starting.remove(child)
+        if self.must_share and has_others:
+            self.must_share = False
+            log.info("jobs no longer share processes, because a further one has imported the application")
+        elif self.must_share:
+            self._postpone_probe()
+        if not self.description:
+            self.description = child.description
+            self._start_time = child.age
+            self._keeps_spare = child.age > WAIT_FOR_CHILD
 
-    def _missing_children(self) -> int:
-        starting = sum(child.is_starting for child in self.children)
+    def _is_surplus(self, child: Child) -> bool:
+        has_spare = any(other.idle_for > IDLE_FOR and other.takes_jobs for other in self.children if other is not child)
+        return child.is_extra and (has_spare or not self._keeps_spare)
+
+    def _permanent_children(self) -> int:
+        """A full child counts even if it is retiring, because its replacement would have nothing to do yet.
+
+        An extra child never becomes permanent, because the application may have failed to open a port in it.
+        """
+        return sum(not child.is_extra and (child.is_full or not child.is_retiring) for child in self.children)
+
+    def _needs_child(self) -> bool:
         if not self.description:  # one child finds out whether the application can be imported
-            return 1 - len(self.children)
+            return not self.children
+        if self.must_share:  # one import at a time tests whether that is still necessary
+            return not self._starting
         concurrency: int = self._options.concurrency
-        # A full child counts even if it is retiring, because its replacement would have nothing to do yet.
-        counted = sum(child.takes_jobs or len(child.runs) >= concurrency for child in self.children)
         jobs = sum(not run.is_suspect and self._spread_of(run.topic) < self._bound for run in self._waiting)
         suspects = sum(run.is_suspect and self._has_turn(run) for run in self._waiting)
         free_for_suspects = self._max_isolated - sum(child.is_isolated for child in self.children)
-        is_overfull = any(len(child.runs) > concurrency for child in self.children)
         for_jobs = math.ceil(jobs / concurrency) + min(suspects, free_for_suspects)
         self.needs_response &= not any(child.responds for child in self.children)
-        needs_one = is_overfull or self.needs_response or (self._keeps_spare and self._lacks_slot)
-        needed: int = max(self._options.processes - counted, for_jobs, needs_one)
-        return min(needed, 1 if self.must_share else needed) - starting
+        needs_one = self.needs_response or (self._keeps_spare and self._lacks_slot)
+        return self._permanent_children() < self._options.processes or max(for_jobs, needs_one) > len(self._starting)
 
     def _start_missing(self) -> None:
-        if self.is_stopping or monotonic() < self._start_at or self._missing_children() <= 0:
+        if self.is_stopping or monotonic() < self._start_at or not self._needs_child():
             return
-        is_quiet = self.must_share and any(not child.is_starting for child in self.children)
+        is_quiet = self.must_share and len(self.children) > len(self._starting)
         try:
-            self.children.append(Child(self._options, is_quiet, self._assign_soon, self._on_secret))
+            child = Child(self._options, is_quiet, self._assign_soon, self._on_secret)
         except OSError as error:
             self._failed_to_start(f"a worker process cannot start: {error}")
+            return
+        child.is_extra = self._permanent_children() >= self._options.processes
+        self.children.append(child)
+        self._starting.add(child)
 
     def _exited(self, child: Child, status: int) -> None:
         self.children.remove(child)
+        self._starting.discard(child)
         self._survives_suspects |= child.is_isolated
         was_expected = bool(child.ended_because)
         child.close(status)
@@ -214,25 +236,35 @@ class Pool:
         elif child.is_starting:
             self._failed_to_start(what)
         else:
-            self._pause = RESTART_PAUSE  # the child may have held a port that its replacement needs
+            # This ends the pause between probes, because the child may have held a port that its replacement needs.
             self._start_at = monotonic() + (0 if was_expected else RESTART_PAUSE - child.age)
             if not was_expected:
                 log.warning("%s; replacing it", what)
 
     def _failed_to_start(self, what: str) -> None:
         """Once the application has been imported, a failure to import it may be temporary."""
-        has_others = any(not child.is_starting for child in self.children)
+        has_others = len(self.children) > len(self._starting)
         if not self.description:
             self._fail(f"{what}, and cannot work")
         elif not _is_installed(self.description["source"]):
             self._fail(f"{what}, because the application's files have been deleted")
-        elif not has_others:
+        elif has_others:
+            self._share(what)
+            self._postpone_probe()
+        else:
             log.warning("%s; replacing it", what)
-        elif not self.must_share:
+            self._start_at = monotonic() + RESTART_PAUSE
+
+    def _share(self, problem: str) -> None:
+        if not self.must_share:
             self.must_share = True
-            log.warning("%s, so jobs share the existing processes; does the application open a port on import?", what)
-        self._pause = min(2 * self._pause, MAX_RESTART_PAUSE) if has_others else RESTART_PAUSE
-        self._start_at = monotonic() + self._pause
+            self._shared_since = monotonic()
+            hint = "does the application open a port or take a lock on import?"
+            log.warning("%s, so jobs share the existing processes; %s", problem, hint)
+
+    def _postpone_probe(self) -> None:
+        """The pause grows with the age of the problem."""
+        self._start_at = monotonic() + min(monotonic() - self._shared_since + RESTART_PAUSE, MAX_PROBE_PAUSE)
 
     def _fail(self, problem: str) -> None:
         log.error("%s; shutting down", problem)

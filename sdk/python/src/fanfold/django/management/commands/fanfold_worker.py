@@ -54,4 +54,4 @@ class Command(BaseCommand):
             (),
             on_failure,
         )
-        sys.exit(run_worker(options, lambda: application, "__main__"))
+        sys.exit(run_worker(options, lambda: application, "__main__", backend.client))

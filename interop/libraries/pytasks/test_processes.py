@@ -918,6 +918,19 @@ class Pooling(Processes):
         self.assertEqual(len({event["pid"] for event in self.events("hold", 2)}), 1)
         self.await_log("is still importing the application, so jobs share")
 
+    def test_a_suspect_in_the_only_possible_process_holds_up_others_for_a_limited_time(self):
+        self.client.declare("q", visibility=2)
+        self.enqueue("hold")
+        for count in (1, 2):
+            killed = self.worker()
+            self.events("hold", count)
+            killed.kill()
+        self.worker()
+        self.await_log("gets a process of its own")
+        self.write("app.py", "raise OSError('address already in use')")
+        self.enqueue("quick", "other")
+        self.assertEqual(self.events("quick")[0]["pid"], self.events("hold", 3)[2]["pid"])
+
     def test_jobs_share_processes_only_while_imports_fail(self):
         for _ in range(2):
             self.enqueue("hold", "other")

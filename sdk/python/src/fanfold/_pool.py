@@ -159,6 +159,8 @@ class Pool:
         if child in self._starting:
             self._follow_start(child)
         self._survives_suspects |= child.is_isolated and child.is_frozen
+        if self.must_share and child.is_isolated:
+            next(iter(child.runs.values())).limit_isolation()
         child.supervise(elapsed, self._start_time)
         if child.idle_for > IDLE_FOR and self._is_surplus(child):
             child.exit("the process is idle")

@@ -64,6 +64,17 @@ class Run:
             child.remove(self)
             self.finish({})
 
+    def limit_isolation(self) -> None:
+        """Lets other jobs share a suspect's child after its isolation wait, because no further child can start."""
+        lease = self.lease
+        if not self._child or monotonic() < self._call.since + lease.taken["isolation_wait_ms"] / 1000:
+            return
+        if self.is_suspect:
+            self.is_suspect = False
+            self._worker._leases.report(lease, "not_alone")
+        elif not lease.report or lease.stop_reason:  # the broker no longer counts a crash against this job
+            self._child.is_isolated = False
+
     def _send(self, child: Child) -> None:
         lease = self.lease
         if is_marked(self._call):

@@ -311,7 +311,7 @@ class Stopping(Processes):
             self.enqueue("hold", "other")
         worker = self.worker("--processes 2")
         pids = {event["pid"] for event in self.events("hold", 2)}
-        self.assertEqual({event["pid"] for event in self.events("import")}, pids - {worker.pid})
+        self.assertLessEqual(pids, {event["pid"] for event in self.events("import")} - {worker.pid})
         worker.send_signal(signal.SIGUSR1)
         self.events("usr1", 2)
         worker.send_signal(signal.SIGINT)
@@ -834,6 +834,7 @@ class Freezing(Processes):
         self.worker()
         for frozen in self.events("freeze", 2)[:2]:
             self.await_end_of(frozen)
+        self.assertRegex(self.log(), "ERROR .* of task 'freeze' has failed .* running time")
         self.enqueue("quick", "other")
         self.events("quick")
 
@@ -1002,7 +1003,7 @@ class Connecting(Processes):
             'password_file="password", tls=ssl.create_default_context(cafile="data/security/ca.crt")'
         )
         self.events("quick")
-        self.assertEqual(len(self.events("import")), 1)
+        self.assertNotIn(worker.pid, [event["pid"] for event in self.events("import")])
         self.stop(worker)
 
     def test_the_certificates_may_come_from_a_temporary_file_or_from_bytes(self):
@@ -1010,7 +1011,7 @@ class Connecting(Processes):
             self.enqueue("quick")
             worker = self.work_with(f"password=secret, tls={context}")
             self.events("quick", count)
-            self.assertEqual(len(self.events("import")), count)
+            self.assertNotIn(worker.pid, [event["pid"] for event in self.events("import")])
             self.stop(worker)
 
     def test_the_holder_trusts_no_more_than_the_application(self):

@@ -199,7 +199,7 @@ class TaskProcess:
 
     async def _send_secret(self, name: str) -> None:
         secret = await call_for_secret(getattr(self._config, name), name)
-        self._send("secret", name, secret if isinstance(secret, str) else [secret.code, secret.message])
+        self._send("secret", secret if isinstance(secret, str) else [secret.code, secret.message])
 
     async def _exit(self) -> None:
         if self._hooks:

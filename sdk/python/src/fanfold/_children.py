@@ -225,7 +225,7 @@ class Child:
         if lease.given_up:
             # A lease that has ended in an outage is no sign of a hang, and the job's ack may still count.
             patience = LATE_ACK_WITHIN if lease.may_be_healthy else HANGS_AFTER
-            return "was told to stop" if monotonic() > lease.stopped_at + patience else None
+            return "was told to stop" if monotonic() > run.stopped_at + patience else None
         if self.is_shared and stalled_for > SHORT_STALL and monotonic() > lease.overruns_at - SHORT_STALL:
             # Another job may have caused the stall. An extension after the running time would count as an attempt of
             # this job, whereas silence counts as a crash, and the broker then finds the cause by isolation.

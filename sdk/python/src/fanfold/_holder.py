@@ -4,6 +4,7 @@ It takes, extends and acknowledges all jobs, and passes them to child processes 
 """
 
 import asyncio
+import math
 import signal
 from concurrent import futures
 from contextlib import suppress
@@ -23,7 +24,10 @@ from ._task_queues import Creation, TaskQueues
 from ._wire import FanfoldError, Json
 
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
-FRESH_SECRET_WITHIN = 0.5  # after this time, a request uses the previous password or token
+# A child may be slow to respond, so requests use a recent password or token while the next one is being fetched.
+REFRESH_SECRET_AFTER = 1.0
+SECRET_IS_STALE_AFTER = 5.0
+FRESH_SECRET_WITHIN = 0.5  # after this time, a request uses even a stale one
 ABORT_WITHIN = 2.0  # how long the holder may take to return its jobs after a second signal
 
 
@@ -31,8 +35,10 @@ class Holder:
     def __init__(self, options: Any) -> None:
         self._options = options
         self._pool = Pool(options, self._on_secret)
-        self._secrets: dict[str, str | FanfoldError] = {}  # the latest that a child has sent
+        self._secret_value: str | FanfoldError | None = None  # the latest that a child has sent
         self._has_secret = asyncio.Event()
+        self._asked_at = -math.inf
+        self._answered_at = -math.inf
         self._signalled_at: float | None = None
         self._is_aborted = False
 
@@ -112,17 +118,21 @@ class Holder:
 
     async def _ask_for_secret(self, name: str) -> str | FanfoldError:
         """A frozen child must not delay the extensions of its own jobs, so the previous secret stands in."""
-        child = next((child for child in self._pool.children if child.responds), None)
-        if child:
+        responding = (child for child in self._pool.children if child.responds)
+        child = min(responding, key=lambda child: len(child.runs), default=None)
+        self._pool.needs_response |= child is None
+        if child and monotonic() > self._asked_at + REFRESH_SECRET_AFTER:
+            self._asked_at = monotonic()
             child.send("secret", name)
-            patience = FRESH_SECRET_WITHIN if name in self._secrets else SECRET_WITHIN
+        if child and monotonic() > self._answered_at + SECRET_IS_STALE_AFTER:
             with suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(self._has_secret.wait(), patience)
-        else:
-            self._pool.needs_response = True
-        return self._secrets.get(name, FanfoldError("unavailable", f"get a {name}: no worker process responds"))
+                await asyncio.wait_for(
+                    self._has_secret.wait(), FRESH_SECRET_WITHIN if self._secret_value else SECRET_WITHIN
+                )
+        return self._secret_value or FanfoldError("unavailable", f"get a {name}: no worker process has provided one")
 
-    def _on_secret(self, name: str, secret: str | list[str]) -> None:
-        self._secrets[name] = secret if isinstance(secret, str) else FanfoldError(secret[0], secret[1])
+    def _on_secret(self, secret: str | list[str]) -> None:
+        self._answered_at = monotonic()
+        self._secret_value = secret if isinstance(secret, str) else FanfoldError(secret[0], secret[1])
         self._has_secret.set()
         self._has_secret.clear()

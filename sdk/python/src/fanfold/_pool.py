@@ -11,13 +11,14 @@ from typing import Any
 from ._children import Child, describe_exit
 from ._clock import monotonic, sleep
 from ._log import log
-from ._pooled_worker import WAIT_FOR_CHILD, Run
+from ._pooled_worker import Run
 from ._wire import Json
 from ._worker import TICK
 
 IDLE_FOR = 60.0  # then a child beyond --processes exits
 RESTART_PAUSE = 1.0  # keeps crashes from becoming a busy loop
 MAX_PROBE_PAUSE = 300.0  # between the imports that test whether the children must still be shared
+SLOW_IMPORT = 2.0  # from this duration on, a spare child starts before a job needs it
 BLOCKED_IMPORT = 30.0  # an import that takes this much longer than usual probably waits for a lock
 WARN_EVERY = 60.0
 FIRST_WAIT = 10.0  # the isolation wait of a job that has not lost a worker since it became a suspect
@@ -71,11 +72,18 @@ class Pool:
         can_start = monotonic() > self._start_at and not self._starting
         if can_start and not is_bound and (slots or not self._keeps_spare):
             return places
-        if is_bound and not slots and monotonic() > self._warn_at.get(topic, 0):
-            self._warn_at[topic] = monotonic() + WARN_EVERY
-            message = 'queue "%s" waits, because its jobs are in %d processes, and none of these can take another job'
-            log.warning(message, topic, self._bound)
+        if is_bound and not slots:
+            self._warn_of_wait(
+                topic, f"its jobs are in {self._bound} processes, and none of these can take another job"
+            )
+        elif self.must_share and self.children and all(child.is_retiring and child.runs for child in self.children):
+            self._warn_of_wait(topic, "no process can start until the old one has finished its jobs")
         return int(min(places, slots))
+
+    def _warn_of_wait(self, topic: str, reason: str) -> None:
+        if monotonic() > self._warn_at.get(topic, 0):
+            self._warn_at[topic] = monotonic() + WARN_EVERY
+            log.warning('queue "%s" waits, because %s', topic, reason)
 
     def _spread_of(self, topic: str) -> int:
         return sum(bool(child.queues[topic]) for child in self.children if not child.is_isolated)
@@ -168,8 +176,10 @@ class Pool:
     def _follow_start(self, child: Child) -> None:
         has_others = len(self.children) > len(self._starting)
         if child.is_starting:
-            if has_others and child.age > 2 * self._start_time + BLOCKED_IMPORT:
+            # The permanent children start together, and may have to share one core.
+            if has_others and child.age > (self._options.processes + 1) * self._start_time + BLOCKED_IMPORT:
                 self._share(f"worker process {child.process.pid} is still importing the application")
+                child.process.kill()
             return
         self._starting.remove(child)
         if self.must_share and has_others:
@@ -180,7 +190,7 @@ class Pool:
         if not self.description:
             self.description = child.description
             self._start_time = child.age
-            self._keeps_spare = child.age > WAIT_FOR_CHILD
+            self._keeps_spare = child.age > SLOW_IMPORT
 
     def _is_surplus(self, child: Child) -> bool:
         has_spare = any(other.idle_for > IDLE_FOR and other.takes_jobs for other in self.children if other is not child)

@@ -38,6 +38,7 @@ class Run:
         self._call = call
         self._child: Child | None = None  # it is set once the child has the job
         self._forwarded: object = None
+        self.stopped_at = math.inf  # when its child was last told to stop it
 
     def has_waited_too_long(self) -> bool:
         patience = min(WAIT_FOR_CHILD, WAIT_SHARE * (self.lease.overruns_at - self._call.since))
@@ -89,6 +90,7 @@ class Run:
         reason = lease.end_reason or lease.stop_reason
         if self._child and reason and self._forwarded != (reason, lease.ran_too_long):
             self._forwarded = (reason, lease.ran_too_long)
+            self.stopped_at = monotonic()
             self._child.send("stop", self.receipt, reason.code, str(reason), bool(lease.end_reason), lease.ran_too_long)
 
     def finish(self, end: Json) -> None:
@@ -115,6 +117,9 @@ class Run:
         if lease.outcome or not self._child:  # it has succeeded, or has not started
             self._end()
         elif lease.given_up:
+            lease.is_remote = not self._child.is_frozen
+            if lease.ran_too_long:  # a frozen child has not been able to log that
+                lease.log_failure(Failure(str(lease.given_up)), interrupted=False)
             lease.outcome = verdict_after_stop(lease.given_up)
             self._end()
         elif self._child.is_shared and not lease.shutdown:

@@ -119,6 +119,7 @@ type Sample struct {
 	AutoAck   int  // consumers that do not acknowledge
 	Standby   int  // they wait to become the single active consumer, and are not in Consumers
 	Single    bool // only one consumer gets records
+	Assigned  bool // readers commit offsets without being members, so their number is not known
 	// Partitions is how many partitions a consumer group reads. Each is read by one consumer
 	// at a time. 0 means that the group is a share group, which has no such limit.
 	Partitions int

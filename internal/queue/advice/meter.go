@@ -99,6 +99,9 @@ type Meter struct {
 	processes processes
 	advanced  time.Time // when a consumer group last committed progress in any partition
 
+	hadMembers     bool      // at the last reading of a consumer group
+	committedAlone time.Time // when it last committed progress without having members
+
 	queues map[string]*stallDetector // by topic
 }
 
@@ -136,7 +139,7 @@ func (m *Meter) Read(r *Reading) Sample {
 	m.last = r.At
 	before := m.partitions
 	m.partitions = make(map[place]*progress, len(r.Partitions))
-	w := walk{sample: &s, now: r.At}
+	w := walk{sample: &s, now: r.At, commits: r.Leaders == nil}
 	for i := range r.Partitions {
 		p := &r.Partitions[i]
 		at := place{p.Topic, p.Partition}
@@ -149,6 +152,7 @@ func (m *Meter) Read(r *Reading) Sample {
 		return s
 	}
 	s.Partitions = len(r.Partitions)
+	m.findAssignedReader(&s)
 	if w.moved == 0 && s.Done > 0 {
 		// No partition that is behind has moved, while the others keep up. More consumers would not help them,
 		// and their consumers say nothing about the speed of the others.
@@ -176,10 +180,27 @@ func (m *Meter) Read(r *Reading) Sample {
 	return s
 }
 
+// assignedFor is how long a commit without members counts as a reader. Flink commits only at its checkpoints, which can
+// be many minutes apart.
+const assignedFor = 30 * time.Minute
+
+// findAssignedReader recognizes a reader that assigns its partitions, and so commits without joining the group.
+func (m *Meter) findAssignedReader(s *Sample) {
+	switch {
+	case s.Consumers > 0:
+		m.committedAlone = time.Time{}
+	case s.Done > 0 && !m.hadMembers: // otherwise it is the last commit of a member that has left
+		m.committedAlone = s.At
+	}
+	m.hadMembers = s.Consumers > 0
+	s.Assigned = s.At.Sub(m.committedAlone) < assignedFor
+}
+
 // walk sums the progress of a group's partitions during one call of Read.
 type walk struct {
 	sample  *Sample
 	now     time.Time
+	commits bool   // it is a consumer group; a share group has no committed offsets
 	behind  int    // partitions that had a lag at this reading and the previous one
 	moved   int64  // the records that the group has finished in those partitions
 	lag     int64  // the lag of those partitions
@@ -204,7 +225,7 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 		if next.uncommitted.IsZero() && last.end >= 0 && next.end > last.end {
 			next.uncommitted = w.now
 		}
-		if !next.uncommitted.IsZero() && w.now.Sub(next.uncommitted) >= stuckFor {
+		if w.commits && !next.uncommitted.IsZero() && w.now.Sub(next.uncommitted) >= stuckFor {
 			w.sample.NeverCommitted++
 		}
 		return next

@@ -166,6 +166,40 @@ func TestGroupThatNeverCommits(t *testing.T) {
 	}
 }
 
+func TestQueueIsNotExpectedToCommit(t *testing.T) {
+	var meter Meter
+	for minute := range int64(8) {
+		s := meter.Read(&Reading{
+			At: epoch.Add(time.Duration(minute) * time.Minute), Consumers: 1, Leaders: []LeaderReading{{Node: 1, Done: minute}},
+			Partitions: []PartitionReading{{End: minute, Committed: -1, Lag: -1}},
+		})
+		if s.NeverCommitted > 0 {
+			t.Fatalf("it is reported after %d minutes", minute)
+		}
+	}
+}
+
+// A reader such as Flink is no member of its group, and commits only every few minutes.
+func TestReaderThatAssignsItsPartitions(t *testing.T) {
+	var meter Meter
+	var tracker Tracker
+	read := func(minute, committed int64) Advice {
+		return tracker.Add(meter.Read(&Reading{At: epoch.Add(time.Duration(minute) * time.Minute), Partitions: []PartitionReading{
+			{End: 100 * minute, Committed: committed, Lag: 100*minute - committed},
+		}}))
+	}
+	read(9, 0)
+	for minute := int64(10); minute <= 60; minute++ {
+		if a := read(minute, 1000*(minute/10)); a.State != OK || !strings.Contains(a.Text, "assign their own partitions") {
+			t.Fatalf("after %d minutes it is %s: %s", minute, a.State, a.Text)
+		}
+	}
+	read(90, 6000)
+	if a := read(91, 6000); a.State != Nobody {
+		t.Errorf("half an hour after the last commit it is %s: %s", a.State, a.Text)
+	}
+}
+
 func TestLeadersChange(t *testing.T) {
 	var m Meter
 	at := epoch

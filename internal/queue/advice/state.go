@@ -71,6 +71,8 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Stalled, describeStall(&s.Stalls[0])
 	case s.DeadLetters && s.Consumers == 0 && s.Ready > 0:
 		return OK, fmt.Sprintf("the queue holds %s for review", units.Plural(s.Ready, "dead letter"))
+	case s.Assigned:
+		return OK, waits(s.Ready) + " for readers that assign their own partitions"
 	case s.Consumers == 0 && s.Ready+s.Locked > 0:
 		return Nobody, waits(s.Ready+s.Locked) + ", and there are no consumers"
 	case still >= stuckFor && len(a.Failing) > 0 && len(a.Stuck) == 0: // users' alerts rely on this state
@@ -186,8 +188,8 @@ func (t *Tracker) limit(a *Advice, s *Sample) {
 	}
 }
 
-// sentence returns the advice as text. now is the result of assess.
-func sentence(a *Advice, now State) string {
+// sentence returns the advice as text. now is the result of assess, and assigned is as in Sample.
+func sentence(a *Advice, now State, assigned bool) string {
 	var lead string
 	switch {
 	case now == Mirrored:
@@ -204,6 +206,8 @@ func sentence(a *Advice, now State) string {
 		return "Check whether the consumers hang before you start more: " + a.Reason + "."
 	case now == Poison:
 		return "Find out why records are failing before you start more consumers: " + a.Reason + "."
+	case assigned:
+		return "There is no advice, because the number of readers is not known: " + a.Reason + "."
 	case a.Consumers == 0 && now == Nobody:
 		lead = "Start " + consumers(a.Needed)
 	case a.Consumers == 0:

@@ -114,7 +114,7 @@ func (t *Tracker) Add(s Sample) Advice {
 	a.Failing = t.health.failing
 	a.Stuck = t.health.stuck
 	t.judge(&a, &s)
-	a.Text = sentence(&a, t.next.state)
+	a.Text = sentence(&a, t.next.state, s.Assigned)
 	return a
 }
 

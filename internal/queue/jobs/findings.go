@@ -132,6 +132,8 @@ func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
 		}, true
 	case groupKinds[a.State] == "", len(a.Stalls)+len(a.Stuck) > 0, (a.State == advice.Stuck || a.State == advice.Poison) && a.Type == "share":
 		return f, false
+	case a.State == advice.Growing && (a.Processed > a.Arriving || a.Needed <= a.Consumers && a.Limit == ""):
+		return f, false // it is catching up, or has just got the consumers that it needs
 	}
 	f = Finding{Kind: groupKinds[a.State], What: a.Reason, Grave: a.State == advice.Stuck || a.State == advice.Poison}
 	if f.Kind == Stuck {

@@ -172,7 +172,9 @@ func (s *Server) autoCreate(ctx context.Context, name string) (*cluster.Topic, e
 	case err == nil:
 		return t, nil
 	case errors.Is(err, context.DeadlineExceeded), t != nil:
-		s.log.Warn("new topic is not ready", "topic", name, "cause", err)
+		if !errors.Is(err, context.Canceled) { // otherwise the client has left, as librdkafka does after its bootstrap
+			s.log.Warn("new topic is not ready", "topic", name, "cause", err)
+		}
 		return nil, protocol.Errorf(kerr.LeaderNotAvailable, "topic %q is being created", name)
 	case errors.Is(err, kerr.NotController): // clients do not repeat a Metadata request after this code
 		s.log.Info("topic not created yet", "topic", name, "cause", err)

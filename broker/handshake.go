@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"syscall"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/auth/audit"
@@ -69,8 +70,9 @@ func (c *conn) handshake() error {
 	err := t.Handshake()
 	gate.done()
 	gate.done = nil
-	if err != nil && !gate.spoke && !errors.Is(err, os.ErrDeadlineExceeded) {
-		return io.EOF // a balancer's health check only connects
+	// A balancer's health check only connects. librdkafka closes its bootstrap connections as soon as one has responded.
+	if err != nil && (!gate.spoke || hasHungUp(err)) && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return io.EOF
 	}
 	if err != nil {
 		return c.handshakeError(err)
@@ -100,6 +102,11 @@ func (c *conn) certificateHolder(state tls.ConnectionState) error {
 	c.srv.metrics.logins.WithLabelValues(byCertificate).Inc()
 	c.audit(audit.Entry{Event: audit.Login, Mechanism: byCertificate})
 	return nil
+}
+
+// hasHungUp reports whether the client has closed the connection without an alert.
+func hasHungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // byCertificate stands for a mechanism where a client logs in with a certificate.

@@ -100,21 +100,47 @@ func (s *Server) Register(listener string, to prometheus.Registerer) {
 	}, func() float64 { return float64(s.Expires().Unix()) }))
 }
 
-// FindingSource reports a listener whose files have become unusable. The listener keeps its old certificate, so
-// nothing fails until the node restarts.
+// FindingSource reports a listener whose certificate is about to expire, or whose files have become unusable.
 func (s *Server) FindingSource(listener string) finding.Source {
 	return finding.Source{Name: finding.Certificate, Check: func() []finding.Finding {
-		s.Config() // notices new files
+		findings := expiryFindings(listener, s.Expires()) // this also notices new files
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.mu.failure == "" {
-			return nil
+			return findings
 		}
-		return []finding.Finding{{
+		// The listener keeps its old certificate, so nothing fails until the node restarts.
+		return append(findings, finding.Finding{
 			Severity: finding.Risk, Name: listener,
 			What: fmt.Sprintf("its %s listener cannot use its new certificate files, so the node could not restart: %s", listener, s.mu.failure),
 			Fix:  "correct the files, or their owner and mode; the node reads them again without a restart",
-		}}
+		})
+	}}
+}
+
+// A certificate is a note from noteWithin before its expiry, when the supplied alert fires too, and a risk from riskWithin.
+const (
+	noteWithin = 14 * 24 * time.Hour
+	riskWithin = 24 * time.Hour
+)
+
+func expiryFindings(listener string, expires time.Time) []finding.Finding {
+	left := time.Until(expires)
+	if left > noteWithin {
+		return nil
+	}
+	severity := finding.Note
+	if left <= riskWithin {
+		severity = finding.Risk
+	}
+	verb := "expires"
+	if left <= 0 {
+		verb = "has expired"
+	}
+	return []finding.Finding{{
+		Severity: severity, Name: listener,
+		What: fmt.Sprintf("the certificate of its %s listener %s at %s UTC, and new connections fail from then on", listener, verb, expires.UTC().Format(time.DateTime)),
+		Fix:  "replace the certificate's file; the node reads it again without a restart",
 	}}
 }
 

@@ -10,10 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/testing/certtest"
 )
 
@@ -132,6 +134,27 @@ func TestRefusals(t *testing.T) {
 type lines chan string
 
 func (l lines) Write(b []byte) (int, error) { l <- string(b); return len(b), nil }
+
+func TestExpiryIsANoteAndThenARisk(t *testing.T) {
+	const day = 24 * time.Hour
+	ca := certtest.NewAuthority(t)
+	for lifetime, want := range map[time.Duration][]finding.Severity{
+		15 * day: nil, 13 * day: {finding.Note}, 40 * time.Second: {finding.Risk}, -time.Minute: {finding.Risk},
+	} {
+		ca.Lifetime = lifetime
+		s, err := Load(Source{Certificates: ca.Issue(t, pkix.Name{})}, &tls.Config{}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []finding.Severity
+		for _, f := range s.FindingSource("SSL").Check() {
+			got = append(got, f.Severity)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("with %v left, the findings are %v, want %v", lifetime, got, want)
+		}
+	}
+}
 
 // A certificate that ends within 30 days is reported at once.
 func TestWatchReportsTheEnd(t *testing.T) {

@@ -72,7 +72,7 @@ func (i *Identity) Register(listener string, to prometheus.Registerer) {
 	i.files.Register(listener, to)
 }
 
-// FindingSource reports certificate files that have become unusable.
+// FindingSource reports a certificate that is about to expire, and files that have become unusable.
 func (i *Identity) FindingSource(listener string) finding.Source {
 	return i.files.FindingSource(listener)
 }

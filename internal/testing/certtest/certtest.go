@@ -21,7 +21,7 @@ import (
 // Authority signs certificates.
 type Authority struct {
 	File     string        // its own certificate, in PEM form
-	Lifetime time.Duration // of certificates that are issued from now on; 0: 12 hours
+	Lifetime time.Duration // of certificates that are issued from now on; 0: 20 days
 	cert     *x509.Certificate
 	key      *ecdsa.PrivateKey
 	dir      string
@@ -77,7 +77,7 @@ func (a *Authority) Write(t testing.TB, file string, subject pkix.Name) {
 	key := newKey(t)
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: subject,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(cmp.Or(a.Lifetime, 12*time.Hour)),
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(cmp.Or(a.Lifetime, 20*24*time.Hour)),
 		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, a.cert, key.Public(), a.key)

@@ -159,10 +159,12 @@ func (a *app) serve(ctx context.Context, s settings, secure *secureFlags, file s
 	}
 	a.banner(r, began, admin)
 	manager.serving()
+	member, leave := context.WithCancel(r.Node.Membership())
+	defer leave()
+	defer context.AfterFunc(ctx, leave)()
+	manager.follow(member, node.HealthOf(r.Node).Outage)
 	var expelled error
-	select {
-	case <-ctx.Done():
-	case <-r.Node.Membership().Done():
+	if ctx.Err() == nil {
 		expelled = context.Cause(r.Node.Membership())
 	}
 	logger.Info("stopping")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -50,7 +51,31 @@ func (s *systemd) waiting(what string) {
 	s.waited.Do(func() { s.patience = time.AfterFunc(peersPatience, func() { s.notify(daemon.SdNotifyReady) }) })
 }
 
-func (s *systemd) serving() { s.notify(daemon.SdNotifyReady + "\nSTATUS=serving clients") }
+const statusServing = "STATUS=serving clients"
+
+func (s *systemd) serving() { s.notify(daemon.SdNotifyReady + "\n" + statusServing) }
+
+// follow keeps the status current until ctx ends. outage returns why the node is out of service, or nil.
+func (s *systemd) follow(ctx context.Context, outage func() error) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	shown := statusServing
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		status := statusServing
+		if why := outage(); why != nil {
+			status = "STATUS=out of service: " + why.Error()
+		}
+		if status != shown {
+			s.notify(status)
+			shown = status
+		}
+	}
+}
 
 // stopping must be called before serve returns, so that a failed start is not reported as a success.
 func (s *systemd) stopping() {

@@ -37,11 +37,15 @@ func startService(t *testing.T, args ...string) (*proctest.Process, notifySocket
 
 // untilReady returns the messages up to READY=1, and whether that one came within a time.
 func (s notifySocket) untilReady(limit time.Duration) (messages string, ready bool) {
+	return s.until("READY=1", limit)
+}
+
+func (s notifySocket) until(text string, limit time.Duration) (messages string, found bool) {
 	if err := s.conn.SetReadDeadline(time.Now().Add(limit)); err != nil {
 		s.t.Fatal(err)
 	}
 	buffer := make([]byte, 4096)
-	for !strings.Contains(messages, "READY=1") {
+	for !strings.Contains(messages, text) {
 		n, err := s.conn.Read(buffer)
 		if err != nil {
 			return messages, false
@@ -91,6 +95,29 @@ func TestSystemdDoesNotWaitForTheOtherNodes(t *testing.T) {
 	if messages, ready := socket.untilReady(readyWithin); !ready || !strings.Contains(messages, "STATUS=waiting for the cluster to form") {
 		t.Fatalf("systemd got %q; the log has: %s", messages, p.Stderr())
 	}
+}
+
+func TestSystemdShowsThatANodeIsOutOfService(t *testing.T) {
+	t.Parallel()
+	peers := []string{unusedAddress(t), unusedAddress(t), unusedAddress(t)}
+	p, socket := startService(t, nodeArgs(1, peers[0], peers)...)
+	second := newServer(t, nodeArgs(2, peers[1], peers)...)
+	third := newServer(t, nodeArgs(3, peers[2], peers)...)
+	await := func(status string) {
+		t.Helper()
+		if messages, found := socket.until(status, readyWithin); !found {
+			t.Fatalf("systemd got %q; the log has: %s", messages, p.Stderr())
+		}
+	}
+	second.launch()
+	third.start()
+	await("STATUS=serving clients")
+	second.Kill()
+	third.Kill()
+	await("STATUS=out of service: ")
+	second.launch()
+	third.launch()
+	await("STATUS=serving clients")
 }
 
 func TestSystemdFailsTheFirstStartWithAMisspeltVariable(t *testing.T) {

@@ -151,10 +151,34 @@ tests:
         eval_time: 45m
         exp_samples: []
 
+  - name: an outage pages until a node serves again
+    interval: 1m
+    input_series: # node b runs release 0.8
+      - {series: 'up{job="fanfold", instance="a"}', values: "1x9 0x9 1x19 stale"}
+      - {series: 'up{job="fanfold", instance="b"}', values: "1x9 0x29 stale"}
+      - {series: 'fanfold_node_ready{job="fanfold", instance="a"}', values: "0x9 stale _x9 0x9 1x9 stale"}
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="FanfoldClusterDown", alertstate="firing", severity="page", job="fanfold"})'
+        eval_time: 5m # one node is starting
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="FanfoldClusterDown", alertstate="firing", severity="page", job="fanfold"})'
+        eval_time: 15m # all are down
+        exp_samples: [{labels: "{}", value: 1}]
+      - expr: 'count(ALERTS{alertname="FanfoldClusterDown", alertstate="firing", severity="page", job="fanfold"})'
+        eval_time: 25m # one is back, and waits for the others
+        exp_samples: [{labels: "{}", value: 1}]
+      - expr: 'count(ALERTS{alertname="FanfoldClusterDown", alertstate="firing", severity="page", job="fanfold"})'
+        eval_time: 35m
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="FanfoldClusterDown", alertstate="firing", severity="page", job="fanfold"})'
+        eval_time: 45m # the pods are gone
+        exp_samples: [{labels: "{}", value: 1}]
+
   - name: everything goes wrong
     interval: 1m
     input_series:
       - {series: 'up{job="fanfold", instance="b"}', values: "0x400"}
+      - {series: 'up{job="fanfold", instance="c"}', values: "1x400"}
       - {series: 'fanfold_partitions_without_leader{job="fanfold", instance="a"}', values: "3x400"}
       - {series: 'fanfold_partitions_under_replicated{job="fanfold", instance="a"}', values: "5x400"}
       - {series: 'fanfold_findings{job="fanfold", instance="a", source="disk", severity="problem"}', values: "1x400"}

@@ -57,7 +57,16 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is not responding"
-          description: "The other nodes keep running while it is down. Restart it, or check its log."
+          description: "Restart it, or check its log. Stop no other node until it is back."
+
+      # A node that is down, or runs release 0.8, has only the series up. A pod that has vanished counts as down for a day.
+      - alert: FanfoldClusterDown
+        expr: max by (job, namespace) (fanfold_node_ready{job="fanfold"} or up{job="fanfold"} or 0 * max_over_time(up{job="fanfold"}[1d])) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "No node serves clients"
+          description: "Start a majority of the nodes, and check that they reach each other. A running node's /readyz shows what it waits for."
 
       # A node that is cut off hears no leader, so all nodes must agree.
       - alert: FanfoldPartitionsWithoutLeader

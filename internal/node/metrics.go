@@ -1,6 +1,7 @@
 package node
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -41,7 +42,12 @@ func newNodeStats(reg prometheus.Registerer, n *Node) *nodeStats {
 	}, func() float64 { return float64(n.offlineReplicas()) })
 	s.leaderless = prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fanfold_partitions_without_leader", Help: "Partitions of the cluster whose leader this node does not hear from, or does not know.",
-	}, func() float64 { return float64(n.leaderless()) })
+	}, func() float64 {
+		if !n.hasMetadata.Load() { // the node is still waiting for the metadata, and 0 would end a true alert
+			return math.NaN()
+		}
+		return float64(n.leaderless())
+	})
 	s.underReplicated = prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fanfold_partitions_under_replicated", Help: "Partitions led by this node of which not all replicas are in sync.",
 	}, func() float64 { count, _, _ := n.replicationLag(); return float64(count) })

@@ -140,13 +140,15 @@ type Node struct {
 	suspects suspects
 	opened   time.Time // when all replicas were open, or known to be offline
 	wasReady atomic.Bool
-	patience time.Duration       // goneAfter, or less in tests
-	dirs     [64]lock.Mutex      // held while a topic's directory is created; chosen by the first byte of its id
-	changed  chan struct{}       // capacity 1: the metadata changed
-	closed   chan *cluster.Image // capacity 1: an image; the replicas of topics that it has as deleted are closed
-	applied  reconciled          // reconcile owns this field
-	stop     context.CancelFunc
-	done     sync.WaitGroup
+	// hasMetadata is set once the start has caught up with the cluster's metadata.
+	hasMetadata atomic.Bool
+	patience    time.Duration       // goneAfter, or less in tests
+	dirs        [64]lock.Mutex      // held while a topic's directory is created; chosen by the first byte of its id
+	changed     chan struct{}       // capacity 1: the metadata changed
+	closed      chan *cluster.Image // capacity 1: an image; the replicas of topics that it has as deleted are closed
+	applied     reconciled          // reconcile owns this field
+	stop        context.CancelFunc
+	done        sync.WaitGroup
 
 	ready struct {
 		sync.Mutex
@@ -256,6 +258,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	n.reconcile(ctx)
 	n.raft.SetOpening(false)
 	n.opened = time.Now()
+	n.hasMetadata.Store(true)
 	for _, run := range []func(context.Context){
 		n.runReconcile, n.runPurge, n.runHousekeeping, n.runScrub, n.cleaner.run, n.runMoves, n.runBalance, n.runMembership, n.runSteps,
 		n.runIdleFiles,

@@ -1,7 +1,10 @@
 package web
 
 import (
+	"errors"
 	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/gateway"
 )
@@ -12,26 +15,40 @@ func (s *Server) Starting(waitsFor string) { s.waitsFor.Store(&waitsFor) }
 // Stopping has /readyz fail from now on, so that load balancers turn to other nodes while this one still serves.
 func (s *Server) Stopping() { s.stopping.Store(true) }
 
-// ready answers 200 if clients may come: the node is open and not stopping, and both it and the broker are
-// ready. With ?amqp, the node must also accept AMQP connections, which a full disk can prevent.
-func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
+// notReady returns why clients should not come, or nil: the node is open and not stopping, and both it and the broker are ready.
+func (s *Server) notReady() error {
 	if s.stopping.Load() {
-		writeText(w, http.StatusServiceUnavailable, "stopping")
-		return
+		return errors.New("stopping")
 	}
 	node := s.node.Load()
 	if node == nil {
-		text := "starting"
 		if waitsFor := s.waitsFor.Load(); waitsFor != nil {
-			text += ": " + *waitsFor
+			return errors.New("starting: " + *waitsFor)
 		}
-		writeText(w, http.StatusServiceUnavailable, text)
-		return
+		return errors.New("starting")
 	}
 	err := (*node).Ready()
 	if broker := s.broker.Load(); broker != nil && err == nil {
 		err = (*broker).Ready()
 	}
+	return err
+}
+
+// readyGauge lets an alert see what /readyz says. A node that waits for the others still responds to scrapes.
+func (s *Server) readyGauge() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fanfold_node_ready", Help: "1 if this node serves clients, as /readyz reports, otherwise 0.",
+	}, func() float64 {
+		if s.notReady() != nil {
+			return 0
+		}
+		return 1
+	})
+}
+
+// ready answers 200 if clients may come. With ?amqp, the node must also accept AMQP connections, which a full disk can prevent.
+func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
+	err := s.notReady()
 	if outage := s.amqpOutage.Load(); outage != nil && err == nil && r.URL.Query().Has("amqp") {
 		err = (*outage)()
 	}
@@ -40,7 +57,7 @@ func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	text := "ready"
-	if disks, ok := (*node).(interface{ Full() error }); ok {
+	if disks, ok := (*s.node.Load()).(interface{ Full() error }); ok {
 		if err := disks.Full(); err != nil { // a node with a full disk still serves readers
 			text += "; " + err.Error()
 		}

@@ -75,6 +75,9 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	logger := cfg.Logger
 	s := &Server{listener: ln, registry: cfg.Registry, log: logger, access: access, closing: make(chan struct{})}
+	if err := s.registry.Register(s.readyGauge()); err != nil {
+		logger.Error("readiness has no metric", "cause", err)
+	}
 	protocols := &http.Protocols{}
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)

@@ -237,9 +237,13 @@ func (n *shareSession) turn(out []sharePartitionKey) []sharePartitionKey {
 
 // endShareSession releases the records that a member has acquired in a session.
 func (s *Server) endShareSession(n *shareSession) {
+	s.closeShareSession(n, (*sharehub.Partition).Leave)
+}
+
+func (s *Server) closeShareSession(n *shareSession, leave func(p *sharehub.Partition, member string)) {
 	for _, at := range s.shareSessions.close(n) {
 		if p := s.queues.Hub.Find(share.Key{Group: n.key.group, Topic: at.topic, Partition: at.number}); p != nil {
-			p.Leave(n.key.member)
+			leave(p, n.key.member)
 		}
 	}
 }
@@ -256,7 +260,7 @@ func (s *Server) endShareSessions(c *conn) {
 		if stalled {
 			s.shareSessions.close(n)
 		} else {
-			s.endShareSession(n)
+			s.closeShareSession(n, (*sharehub.Partition).Disconnect)
 		}
 	}
 }

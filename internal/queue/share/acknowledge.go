@@ -317,6 +317,23 @@ func (p *Partition) Leave(now time.Time, member string) {
 	}
 }
 
+// reconnectWithin is how long a member of an ordered queue keeps its locks without a connection. It may notice the loss
+// only at its next renewal, which the Go library sends at least once a minute.
+const reconnectWithin = 70 * time.Second
+
+// Disconnect is Leave for a member whose connection has ended without notice. If only a proxy has closed it, the
+// member's handlers still run. So with order by key it keeps its locks, or later jobs could overtake those handlers.
+func (p *Partition) Disconnect(now time.Time, member string) {
+	if !p.cfg.Ordered {
+		p.Leave(now, member)
+		return
+	}
+	p.Tick(now)
+	for _, s := range p.owners[holder{member: member}].spans() {
+		p.changeInMemory(s.first, s.last, func(r *run) { r.lock = min(r.lock, p.after(reconnectWithin)) })
+	}
+}
+
 // spans returns the offsets that an owner has acquired, in ascending order. o may be nil.
 func (o *owner) spans() []span {
 	if o == nil {

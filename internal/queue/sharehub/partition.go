@@ -457,11 +457,16 @@ func (p *Partition) Return(member string, deliveries []share.Delivery) {
 
 // Leave releases what a member has acquired, because its session ended. If the session ends because
 // the node stops, the member keeps its locks for the next leader.
-func (p *Partition) Leave(member string) {
+func (p *Partition) Leave(member string) { p.leave(member, (*share.Partition).Leave) }
+
+// Disconnect is Leave for a session that has ended with its connection.
+func (p *Partition) Disconnect(member string) { p.leave(member, (*share.Partition).Disconnect) }
+
+func (p *Partition) leave(member string, end func(*share.Partition, time.Time, string)) {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.usable() == nil && !p.hub.stopping.Load() {
-		p.mu.share.Leave(p.hub.now(), member)
+		end(p.mu.share, p.hub.now(), member)
 		delete(p.mu.members, member)
 		delete(p.mu.separate, member)
 	}

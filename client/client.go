@@ -59,14 +59,16 @@ type Config struct {
 // Client publishes messages and takes them from queues. It is safe for concurrent use. Make
 // one for a program, and close it at the end.
 type Client struct {
-	cfg           Config
-	log           *slog.Logger
-	tracer        *tracer
-	producer      *kgo.Client
-	groups        *groupcall.Sender // over producer
-	nodes         *deadnode.Watch   // of all its connections
-	isolator      *isolator         // shared by the clients of the process
-	subscriptions atomic.Int32      // calls of Subscribe and SubscribeBatch that have not returned
+	cfg      Config
+	log      *slog.Logger
+	tracer   *tracer
+	producer *kgo.Client
+	groups   *groupcall.Sender // over producer
+	nodes    *deadnode.Watch   // of all its connections
+	isolator *isolator         // shared by the clients of the process
+
+	serverSession time.Duration // tests shorten it; 0: defaultServerSession
+	subscriptions atomic.Int32  // calls of Subscribe and SubscribeBatch that have not returned
 	dials         dialErrors
 	free          stack // of messages to use next
 	used          stack // of messages that are stored; it becomes free when that one is empty

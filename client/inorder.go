@@ -103,7 +103,7 @@ func (c *Client) readInOrder(ctx context.Context, topic string, handler laneHand
 	r.clock = wait.ClockOf(c.cfg.Brokers[0])
 	r.slots = make(chan struct{}, o.Concurrency)
 	r.letters = make(chan struct{}, 1)
-	r.membership = newMembership(running, c.log, o.Group)
+	r.membership = newMembership(running, c.log, o.Group, cmp.Or(c.serverSession, defaultServerSession))
 	r.mu.lanes = map[int32]*lane{}
 	r.mu.next = map[int32]int64{}
 	r.mu.Lock() // the client may call assigned at once

@@ -34,6 +34,8 @@ type membership struct {
 	group   string
 	wake    chan struct{} // asks for a heartbeat now
 
+	serverSession time.Duration // replaces sessionTimeout in a group of the consumer protocol
+
 	// OnNewClient sets these.
 	kafka            *kgo.Client
 	instanceID       *string // nil: it is no static member
@@ -46,8 +48,9 @@ type membership struct {
 		// heard is the earliest time from which the session timeout can count, and stable is the same for the
 		// rebalance timeout.
 		heard, stable time.Time
-		// unconfirmed is franz-go's last heartbeat of the consumer protocol (KIP-848). It is nil in a classic group.
-		unconfirmed *memberHeartbeat
+		revoking      time.Time // when the last revocation began
+		// unconfirmed is when franz-go sent its last heartbeat of the consumer protocol (KIP-848). It is zero in a classic group.
+		unconfirmed time.Time
 
 		lease    context.Context // nil: handlers must not run
 		endLease context.CancelCauseFunc
@@ -56,14 +59,11 @@ type membership struct {
 	}
 }
 
-// memberHeartbeat is when, and in which state, a member has sent a heartbeat.
-type memberHeartbeat struct {
-	sent  time.Time
-	state memberState
-}
+// defaultServerSession is the brokers' default for group.consumer.session.timeout.ms, which members are not told.
+const defaultServerSession = 45 * time.Second
 
-func newMembership(running context.Context, log *slog.Logger, group string) *membership {
-	m := &membership{running: running, log: log, group: group, wake: make(chan struct{}, 1)}
+func newMembership(running context.Context, log *slog.Logger, group string, serverSession time.Duration) *membership {
+	m := &membership{running: running, log: log, group: group, serverSession: serverSession, wake: make(chan struct{}, 1)}
 	m.mu.granted = make(chan struct{})
 	return m
 }
@@ -99,12 +99,23 @@ func (m *membership) await(ctx context.Context) context.Context {
 	return nil
 }
 
-// remaining returns how long handlers may still run. It leaves them a sixth of each timeout to stop. The caller holds mu.
+// remaining returns how long handlers may still run. The caller holds mu.
+//
+// Handlers get a sixth of each timeout to stop. During a rebalance they get less: a member cannot know whether its
+// JoinGroup has arrived, but it must outlast another member's revocation, or one slow handler would cancel all others.
 func (m *membership) remaining() time.Duration {
 	if m.mu.state == stateOutside || m.mu.stable.IsZero() {
 		return 0
 	}
-	return min(m.sessionTimeout*5/6-time.Since(m.mu.heard), m.rebalanceTimeout*5/6-time.Since(m.mu.stable))
+	session := m.sessionTimeout
+	if !m.mu.unconfirmed.IsZero() {
+		session = m.serverSession
+	}
+	left := min(session*5/6-time.Since(m.mu.heard), m.rebalanceTimeout*19/20-time.Since(m.mu.stable))
+	if m.mu.state == stateRevoking {
+		left = min(left, m.rebalanceTimeout*5/6-time.Since(m.mu.revoking))
+	}
+	return left
 }
 
 // review begins, extends or ends the lease. The caller holds mu.
@@ -142,11 +153,14 @@ func (m *membership) enter(state memberState) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.state = state
+	if state == stateRevoking {
+		m.mu.revoking = time.Now()
+	}
 	if state == stateJoining { // only a classic group has this state
-		m.mu.unconfirmed = nil
+		m.mu.unconfirmed = time.Time{}
 	}
 	m.review()
-	if state == stateActive && m.mu.lease == nil {
+	if state == stateActive { // the rebalance may have used up most of the lease
 		select {
 		case m.wake <- struct{}{}:
 		default:
@@ -154,14 +168,11 @@ func (m *membership) enter(state memberState) {
 	}
 }
 
-// confirm records that the coordinator has accepted a heartbeat. The caller holds mu.
-//
-// The rebalance timeout does not apply to a member that has joined. It applies during a rebalance that the member has
-// not joined yet, and to a revocation, so that a handler cannot keep a partition from its next owner for ever.
-func (m *membership) confirm(h memberHeartbeat, rebalancing bool) {
-	m.mu.heard = h.sent
-	if h.state == stateJoining || h.state == stateActive && !rebalancing {
-		m.mu.stable = h.sent
+// confirm records that the coordinator has accepted a heartbeat that was sent at that time. The caller holds mu.
+func (m *membership) confirm(sent time.Time, rebalancing bool) {
+	m.mu.heard = sent
+	if !rebalancing {
+		m.mu.stable = sent
 	}
 	m.review()
 }
@@ -185,14 +196,14 @@ func (m *membership) sendHeartbeats(ctx context.Context) {
 // sendHeartbeat ignores failures, because the lease ends by itself, and franz-go joins the group again.
 func (m *membership) sendHeartbeat(ctx context.Context) {
 	m.mu.Lock()
-	h := memberHeartbeat{sent: time.Now(), state: m.mu.state}
-	classic := m.mu.unconfirmed == nil
+	sent := time.Now()
+	needed := m.mu.unconfirmed.IsZero() && m.mu.state != stateOutside
 	m.mu.Unlock()
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group = m.group
 	req.InstanceID = m.instanceID
 	req.MemberID, req.Generation = m.kafka.GroupMetadata()
-	if !classic || h.state == stateOutside || req.Generation < 0 {
+	if !needed || req.Generation < 0 {
 		return
 	}
 	resp, err := req.RequestWith(ctx, m.kafka)
@@ -203,7 +214,7 @@ func (m *membership) sendHeartbeat(ctx context.Context) {
 	if resp.ErrorCode == 0 || rebalancing {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.confirm(h, rebalancing)
+		m.confirm(sent, rebalancing)
 	}
 }
 
@@ -236,8 +247,8 @@ func (m *membership) sawHeartbeat(sent time.Time) {
 	defer m.mu.Unlock()
 	if m.mu.state == stateOutside {
 		m.mu.state = stateActive
-	} else if m.mu.unconfirmed != nil {
-		m.confirm(*m.mu.unconfirmed, false)
+	} else if !m.mu.unconfirmed.IsZero() {
+		m.confirm(m.mu.unconfirmed, false)
 	}
-	m.mu.unconfirmed = &memberHeartbeat{sent: sent, state: m.mu.state}
+	m.mu.unconfirmed = sent
 }

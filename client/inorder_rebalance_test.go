@@ -4,6 +4,7 @@ package client_test
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"net"
 	"sync"
@@ -108,6 +109,54 @@ func TestMemberThatIsCutOffWhileItJoinsStopsHandling(t *testing.T) {
 	}
 	if cause := context.Cause(s.handler); !errors.Is(cause, client.ErrLost) {
 		t.Errorf("the cause of the handler's context is %v", cause)
+	}
+}
+
+// joinDropper loses the JoinGroup requests of a client, as a firewall does that has forgotten their connection.
+type joinDropper struct {
+	net.Conn
+	drops *atomic.Bool
+}
+
+func (c joinDropper) Write(request []byte) (int, error) {
+	if c.drops.Load() && len(request) >= 6 && kmsg.Key(binary.BigEndian.Uint16(request[4:])) == kmsg.JoinGroup {
+		return len(request), nil
+	}
+	return c.Conn.Write(request)
+}
+
+func TestMemberWhoseJoinIsLostStopsBeforeItsSuccessorStarts(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	publish(t, b.Client(), "events", "a")
+	var drops atomic.Bool
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return joinDropper{conn, &drops}, err
+	}
+	started := make(chan context.Context, 2)
+	join := func(more ...kgo.Opt) {
+		c, _ := loggingClient(t, []string{b.Addr()}, append(more, kgo.HeartbeatInterval(100*time.Millisecond), kgo.RebalanceTimeout(shortSession))...)
+		t.Cleanup(func() { must(t, c.Close()) })
+		work(t, func(ctx context.Context) error {
+			return c.SubscribeInOrder(ctx, "events", func(ctx context.Context, _ *client.Message) error {
+				started <- ctx
+				select {
+				case <-ctx.Done():
+				case <-t.Context().Done():
+				}
+				return client.Snooze(time.Hour)
+			}, client.Options{Group: "g"})
+		})
+	}
+	join(kgo.Dialer(dial))
+	first := <-started
+	drops.Store(true)
+	defer drops.Store(false)
+	join()
+	<-started
+	if cause := context.Cause(first); !errors.Is(cause, client.ErrLost) {
+		t.Errorf("the cause of the first handler's context is %v", cause)
 	}
 }
 

@@ -108,10 +108,7 @@ func (r *orderRun) run(t *testing.T, rounds int) {
 	r.start()
 	r.start()
 	// Each round has every event, so that even the shortest run has them all.
-	events := []func(){r.deploy, r.deploy, r.deploy, r.start, r.stop, r.crash, r.cutOff, r.hang, r.addPartition, r.failBroker}
-	if !r.isQueue() { // a broker takes a closed connection for the end of a worker, and redelivers its jobs before it can know
-		events = append(events, r.resetConnections)
-	}
+	events := []func(){r.deploy, r.deploy, r.deploy, r.start, r.stop, r.crash, r.cutOff, r.hang, r.addPartition, r.failBroker, r.resetConnections}
 	for range rounds {
 		r.random.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
 		for _, event := range events {
@@ -392,6 +389,7 @@ func (m *orderMember) subscribe(ctx context.Context, o client.Options) error {
 		return err
 	}
 	defer c.Close()
+	c.SetServerSession(orderSession)
 	if m.style != singleMessages {
 		return batches(c, ctx, "events", m.handle, o)
 	}

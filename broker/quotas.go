@@ -19,6 +19,10 @@ import (
 // A client that exceeds a quota is told so in the answer, and then its next request is not read
 // for that time (KIP-219). So it is slowed even if it takes no notice.
 
+// maxFetchThrottle is the longest wait after a fetch. One batch can be worth minutes of a quota, and franz-go sends
+// nothing to a node meanwhile, not even the heartbeats of its group.
+const maxFetchThrottle = 2 * time.Second
+
 // startLimited starts a request while there are quotas. First it finds out how long the client
 // has to wait.
 func (c *conn) startLimited(k *call, f *wire.Buffer, body []byte, set quota.Set) error {
@@ -39,7 +43,8 @@ func (c *conn) throttle(k *call, size int, set quota.Set) {
 		wait = max(wait, c.srv.meters.Take(now, set, quota.ProducerBytes, c.principal.Name, client, float64(size)))
 	case fetchKey, shareFetchKey:
 		if over := c.srv.meters.Take(now, set, quota.ConsumerBytes, c.principal.Name, client, 0); over > 0 {
-			k.starved, wait = true, max(wait, over)
+			k.starved = true // it gets no records, so a short wait keeps the rate too
+			wait = max(wait, min(over, maxFetchThrottle))
 		}
 		// After a fetch of many seconds' bytes the client would have to wait for as long. Some clients
 		// send the heartbeats of their group over the same connection, and would lose their place.

@@ -97,12 +97,16 @@ func TestConsumerQuota(t *testing.T) {
 		if n, _ := fetch(); n < 20_000 {
 			t.Errorf("the first fetch got %d bytes", n)
 		}
-		if n, throttle := fetch(); n != 0 || throttle < 9_000 {
-			t.Errorf("the second fetch got %d bytes, and has to wait %d ms", n, throttle)
-		}
+		// The debt of ten seconds is paid in short waits, between which the client can send its heartbeats.
 		began := time.Now()
-		if n, throttle := fetch(); n < 20_000 || throttle != 0 || time.Since(began) < 9*time.Second {
-			t.Errorf("after %v the third fetch got %d bytes, and has to wait %d ms", time.Since(began), n, throttle)
+		n, throttle := fetch()
+		for ; n == 0; n, throttle = fetch() {
+			if throttle <= 0 || throttle > 2000 {
+				t.Fatalf("after %v a fetch got nothing, and has to wait %d ms", time.Since(began), throttle)
+			}
+		}
+		if took := time.Since(began); n < 20_000 || throttle != 0 || took < 9*time.Second || took > 12*time.Second {
+			t.Errorf("after %v a fetch got %d bytes, and has to wait %d ms", took, n, throttle)
 		}
 		_ = c.nc.Close()
 		closeServer(t, s, node)

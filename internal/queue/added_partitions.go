@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
@@ -69,38 +68,4 @@ func (s *Service) beginOldest(b group.ShareBegin) error {
 		return err
 	}
 	return coordinators.AsError(s.groups.Tell(ctx, b.Group, group.ShareBegun(b)))
-}
-
-// growth records when this node saw topics get more partitions. A restart forgets it.
-type growth struct {
-	mu   sync.Mutex
-	seen *cluster.Image
-	at   map[cluster.TopicID]time.Time
-}
-
-// follow notes the topics that have grown since the last image.
-func (g *growth) follow(image *cluster.Image) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.seen != nil && image.Index() <= g.seen.Index() {
-		return
-	}
-	for before, t := range image.TopicsChangedSince(g.seen) {
-		switch {
-		case t == nil:
-			delete(g.at, before.ID)
-		case before != nil && len(t.Partitions) > len(before.Partitions):
-			g.at[t.ID] = time.Now()
-		}
-	}
-	g.seen = image
-}
-
-// HasGrown reports whether this node has seen the topic get more partitions within the given time.
-func (s *Service) HasGrown(topic cluster.TopicID, within time.Duration) bool {
-	s.growth.follow(s.node.Image()) // the caller may have seen an image that followConfigs has not
-	s.growth.mu.Lock()
-	defer s.growth.mu.Unlock()
-	at, grown := s.growth.at[topic]
-	return grown && time.Since(at) <= within
 }

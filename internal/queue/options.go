@@ -209,7 +209,6 @@ func (s *Service) followConfigs() func(*cluster.Image) {
 		s.followClosings(image, last)
 		s.keeper.follow(image, last)
 		s.limiters.follow(image)
-		s.growth.follow(image)
 		last = image
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -85,7 +84,6 @@ type Service struct {
 	results      *results.Index
 	caughtUp     sync.Map // by partition of __consumer_offsets: the leader epoch in which this node has caught up with the metadata
 	recency      recency
-	growth       growth
 	gateway      atomic.Pointer[peercall.Handler]
 	pusher       atomic.Pointer[func(queuewire.PushQuestion) queuewire.PushStatus]
 	consumers    atomic.Pointer[Consumers]
@@ -98,7 +96,6 @@ type Service struct {
 // use the node before Start.
 func New(cfg Config) *Service {
 	s := &Service{host: cfg.Host, node: cfg.Node, peers: cfg.Peers, groups: cfg.Groups, transactions: cfg.Transactions, rights: cfg.Rights, registerer: cfg.Registerer}
-	s.growth.at = map[cluster.TopicID]time.Time{}
 	s.Register = register.New(s.Clock())
 	s.limiters = newLimiters(s, cfg.Registerer)
 	s.Store = newStore(s, cfg.Registerer)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"time"
 )
 
@@ -14,7 +15,13 @@ import (
 type Failed map[*Message]error
 
 // AllFailed is for a batch that failed as a whole, such as a transaction that was rolled back.
+//
+// In a stream, an error of [Reject] does not show which of several messages is bad, so it counts as an ordinary failure.
+// Each message is then retried alone, and only the bad one is rejected.
 func AllFailed(batch []*Message, err error) Failed {
+	if len(batch) > 1 && batch[0].isOfStream() && errors.As(err, new(rejection)) {
+		err = errors.New(err.Error())
+	}
 	failed := Failed{}
 	for _, m := range batch {
 		failed[m] = err
@@ -117,7 +124,7 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 	for _, m := range batch {
 		m.in.result.start()
 	}
-	failed := handler(ctx, batch)
+	failed := handler(ctx, slices.Clone(batch)) // the handler may filter or sort its slice
 	returned = true
 	cancelled := errors.Is(context.Cause(ctx), ErrCancelled)
 	lost := errors.Is(context.Cause(ctx), ErrLost)

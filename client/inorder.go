@@ -330,7 +330,12 @@ func (r *reader) partitionsWithLanes() []int32 {
 // revoked is called before other members get partitions. franz-go does not join the group again until it returns.
 func (r *reader) revoked(ctx context.Context, _ *kgo.Client, partitions map[string][]int32) {
 	r.membership.enter(stateRevoking)
+	revoking, done := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { r.leaveIfOverdue(revoking) })
 	r.handOver(ctx, partitions[r.topic])
+	done()
+	watching.Wait()
 	r.membership.enter(stateActive)
 }
 

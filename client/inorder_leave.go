@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // leave commits what the handlers have done, and leaves the group. It returns the error of the commit. Each step has
@@ -54,15 +56,31 @@ func (r *reader) markedOffsets() map[int32]int64 {
 	return offsets
 }
 
+// leaveIfOverdue leaves the group unless ctx ends within the rebalance timeout. A cooperative revocation follows its
+// rebalance, so the coordinator has no timer for it, and a handler that hangs would keep all partitions for ever.
+func (r *reader) leaveIfOverdue(ctx context.Context) {
+	if !wait.For(ctx, r.membership.rebalanceTimeout) {
+		return
+	}
+	r.client.log.Error("a handler ignores its context and holds up a rebalance, so this member leaves its group", "group", r.o.Group)
+	defer r.membership.forget()
+	for r.removeMember(ctx) != nil && wait.For(ctx, time.Second) {
+	}
+}
+
 // sendLeave leaves the group. Like franz-go, it lets a static member stay, so that a restart causes no rebalance.
 func (r *reader) sendLeave(ctx context.Context) error {
 	if r.membership.instanceID != nil {
 		return nil
 	}
+	return r.removeMember(ctx)
+}
+
+func (r *reader) removeMember(ctx context.Context) error {
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group = r.o.Group
 	req.MemberID, _ = r.kafka.GroupMetadata()
-	req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
+	req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID, InstanceID: r.membership.instanceID}}
 	resp, err := req.RequestWith(ctx, r.kafka)
 	if err != nil {
 		return err

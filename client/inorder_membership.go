@@ -168,6 +168,14 @@ func (m *membership) enter(state memberState) {
 	}
 }
 
+// forget ends the lease until the coordinator confirms the member again.
+func (m *membership) forget() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.stable = time.Time{}
+	m.review()
+}
+
 // confirm records that the coordinator has accepted a heartbeat that was sent at that time. The caller holds mu.
 func (m *membership) confirm(sent time.Time, rebalancing bool) {
 	m.mu.heard = sent

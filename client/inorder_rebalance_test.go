@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -157,6 +158,57 @@ func TestMemberWhoseJoinIsLostStopsBeforeItsSuccessorStarts(t *testing.T) {
 	<-started
 	if cause := context.Cause(first); !errors.Is(cause, client.ErrLost) {
 		t.Errorf("the cause of the first handler's context is %v", cause)
+	}
+}
+
+func TestHangingHandlerDoesNotKeepItsPartitionsForEver(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	must(t, b.Client().CreateTopic(t.Context(), "events", client.TopicOptions{Partitions: 2}))
+	manual, _ := loggingClient(t, []string{b.Addr()}, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	t.Cleanup(func() { must(t, manual.Close()) })
+	must(t, manual.Kafka().ProduceSync(t.Context(), &kgo.Record{Topic: "events"}, &kgo.Record{Topic: "events", Partition: 1}).FirstErr())
+	join := func(handler func()) {
+		c, _ := loggingClient(t, []string{b.Addr()}, kgo.HeartbeatInterval(100*time.Millisecond), kgo.RebalanceTimeout(3*time.Second))
+		t.Cleanup(func() { must(t, c.Close()) })
+		work(t, func(ctx context.Context) error {
+			return c.SubscribeInOrder(ctx, "events", func(context.Context, *client.Message) error {
+				handler()
+				return nil
+			}, client.Options{Group: "g", Concurrency: 2})
+		})
+	}
+	var hanging, handled atomic.Int32
+	join(func() {
+		hanging.Add(1)
+		<-t.Context().Done()
+	})
+	eventually(t, "both handlers hang", func() bool { return hanging.Load() == 2 })
+	join(func() { handled.Add(1) })
+	eventually(t, "the other member handles both partitions", func() bool { return handled.Load() >= 2 })
+}
+
+func TestRolledBackBatchRejectsOnlyItsBadRecord(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	publish(t, b.Client(), "events", "first", "ignored", "bad", "last")
+	written := make(chan string, 8)
+	transaction := func(_ context.Context, batch []*client.Message) client.Failed {
+		batch = slices.DeleteFunc(batch, func(m *client.Message) bool { return string(m.Value) == "ignored" })
+		if slices.ContainsFunc(batch, func(m *client.Message) bool { return string(m.Value) == "bad" }) {
+			return client.AllFailed(batch, client.Reject(errors.New("it is invalid")))
+		}
+		for _, m := range batch {
+			written <- string(m.Value)
+		}
+		return nil
+	}
+	options := client.Options{BatchSize: 4, Backoff: func(int) time.Duration { return time.Millisecond }}
+	work(t, func(ctx context.Context) error { return b.Client().SubscribeBatchInOrder(ctx, "events", transaction, options) })
+	for _, want := range []string{"first", "last"} {
+		if got := <-written; got != want {
+			t.Fatalf("%q is written, want %q", got, want)
+		}
 	}
 }
 

@@ -52,6 +52,15 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 	if req.ValidateOnly {
 		return resp
 	}
+	for i, cmd := range made {
+		if cmd == nil {
+			continue
+		}
+		if err := c.srv.queues.RecordGrowth(ctx, cmd.ID); err != nil {
+			fillError(&resp.Topics[i].ErrorCode, &resp.Topics[i].ErrorMessage, err)
+			made[i] = nil
+		}
+	}
 	proposeEach(ctx, c.srv, made, func(i int, err error) {
 		if out := &resp.Topics[i]; err != nil {
 			fillError(&out.ErrorCode, &out.ErrorMessage, err)

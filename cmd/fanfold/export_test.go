@@ -73,7 +73,7 @@ func (n *exportNode) facts() facts {
 // addDefinitions adds all definitions but those that it names, so a new kind fails the test until it is exported.
 func (f facts) addDefinitions(image *cluster.Image) {
 	elsewhere := []string{"amqp/q/", "amqp/b/", "policy-configs/", "declared/", "sns/signer"}
-	elsewhere = append(elsewhere, "queue/former-targets/") // it is about jobs, which no export has
+	elsewhere = append(elsewhere, "queue/former-targets/", "topic/grown/") // they are about jobs, which no export has
 	for key, d := range image.Definitions("") {
 		var value fields
 		switch {

@@ -3,12 +3,15 @@ package queue
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/group"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
@@ -68,4 +71,30 @@ func (s *Service) beginOldest(b group.ShareBegin) error {
 		return err
 	}
 	return coordinators.AsError(s.groups.Tell(ctx, b.Group, group.ShareBegun(b)))
+}
+
+// growthLevel is the feature level from which the metadata records when a topic last got more partitions.
+const growthLevel = 16
+
+func growthKey(t *cluster.Topic) string { return "topic/grown/" + t.Name }
+
+// RecordGrowth must be called just before a topic gets more partitions, so that every image with them has the record.
+func (s *Service) RecordGrowth(ctx context.Context, id cluster.TopicID) error {
+	image := s.node.Image()
+	t := image.TopicByID(id)
+	if t == nil || image.FeatureLevel() < growthLevel {
+		return nil
+	}
+	record := cluster.DefinitionChange{
+		Key: growthKey(t), Value: strconv.FormatInt(s.host.Now().UnixMilli(), 10), Owners: []cluster.Owner{cluster.TopicOwner(id)},
+	}
+	_, err := s.node.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: []cluster.DefinitionChange{record}})
+	return err
+}
+
+// HasGrown reports whether the topic has got more partitions within the given time.
+func (s *Service) HasGrown(t *cluster.Topic, within time.Duration) bool {
+	recorded, _ := s.node.Image().Definition(growthKey(t))
+	millis, err := strconv.ParseInt(recorded.Value, 10, 64)
+	return err == nil && s.host.Now().Sub(time.UnixMilli(millis)) <= within
 }

@@ -60,7 +60,8 @@ type producer struct {
 	avoided int32
 }
 
-var errTokenUsed = errorf(Conflict, "the message is not stored: this retry token, or one with a higher number, was used for other messages; raise its number for each new request")
+var errTokenUsed = errorf(Conflict, "this request has stored nothing, because its retry token, or one with a higher number, was used for other messages; "+
+	"if it is a retry, an earlier try may be stored, and if it is a new request, raise the token's number")
 
 // producerIn includes the user, so that nobody can suppress another user's messages. It includes the number of
 // partitions, because with more of them a different batch could reach a partition and pass for the repeat.
@@ -70,7 +71,8 @@ func (token RetryToken) producerIn(t *cluster.Topic, c Caller) producer {
 	return producer{id: int64(binary.BigEndian.Uint64(sum[:])), epoch: token.number, avoided: -1}
 }
 
-// repeatTransit is how much longer a repeat may have needed to reach this node than its first try.
+// repeatTransit allows for a repeat that is slower than its first try, and for the time between the record of a
+// topic's growth and the growth itself.
 const repeatTransit = 2 * time.Second
 
 // PublishWithToken is Publish for a request that may be repeated. The messages of a partition succeed or fail together.
@@ -84,7 +86,7 @@ func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, 
 		return nil, err
 	}
 	isRepeat := age != nil
-	if isRepeat && s.queues.HasGrown(t.ID, *age+repeatTransit) {
+	if isRepeat && s.queues.HasGrown(t, *age+repeatTransit) {
 		return nil, errorf(Conflict, "the publish is not repeated, because a job could run twice: topic %q has got more partitions since the first attempt", topic)
 	}
 	from := token.producerIn(t, c)

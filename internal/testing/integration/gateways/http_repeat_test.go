@@ -109,21 +109,21 @@ func TestTokenRemembersDeletedMessages(t *testing.T) {
 func TestRepeatIsRefusedAfterPartitionsWereAdded(t *testing.T) {
 	withAPI(t, 3, `{"partitions":3}`, func(s *apiRig) {
 		const message = `{"value":"a"}`
+		began := time.Now()
 		s.publishWithToken(1, "", 0, message, http.StatusOK)
 		kafka := s.Connect()
 		added, err := kafka.Admin.UpdatePartitions(s.T.Context(), 4, "q")
 		s.Must(cmp.Or(err, added.Error()))
 		kafka.Close()
-		s.Pass(5 * time.Second)
-		for node := range s.Nodes {
-			s.publishWithToken(node+1, "?repeat=6s", 0, message, http.StatusConflict)
-		}
-		// Later publishes can be repeated, also at a node that has replayed the growth at its start.
-		first := s.publishWithToken(1, "", 1, message, http.StatusOK)[0]
-		s.publishWithToken(2, "?repeat=1s", 1, message, http.StatusOK)
 		s.losePower()
-		if again := s.publishWithToken(3, "?repeat=60s", 1, message, http.StatusOK)[0]; again.Job != first.Job {
-			t.Errorf("the message is job %s, and its repeat is %s", first.Job, again.Job)
+		for node := range s.Nodes {
+			age := time.Since(began).Milliseconds()
+			s.publishWithToken(node+1, fmt.Sprintf("?repeat=%dms", age), 0, message, http.StatusConflict)
+		}
+		s.Pass(5 * time.Second)
+		first := s.publishWithToken(1, "", 1, message, http.StatusOK)[0]
+		if again := s.publishWithToken(3, "?repeat=1s", 1, message, http.StatusOK)[0]; again.Job != first.Job {
+			t.Errorf("a later message is job %s, and its repeat is %s", first.Job, again.Job)
 		}
 		if ready := s.want(1, "GET /v1/queues/q", "", http.StatusOK).Ready; ready != 2 {
 			t.Errorf("%d jobs are ready, want 2", ready)

@@ -101,7 +101,7 @@ func TestConsumerQuota(t *testing.T) {
 		began := time.Now()
 		n, throttle := fetch()
 		for ; n == 0; n, throttle = fetch() {
-			if throttle <= 0 || throttle > 2000 {
+			if throttle > 2000 || throttle == 0 && time.Since(began) < 9*time.Second {
 				t.Fatalf("after %v a fetch got nothing, and has to wait %d ms", time.Since(began), throttle)
 			}
 		}

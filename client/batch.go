@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,10 +125,17 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 	for _, m := range batch {
 		m.in.result.start()
 	}
-	failed := handler(ctx, slices.Clone(batch)) // the handler may filter or sort its slice
+	given := slices.Clone(batch) // the handler may filter or sort it
+	failed := handler(ctx, given)
 	returned = true
 	cancelled := errors.Is(context.Cause(ctx), ErrCancelled)
-	lost := errors.Is(context.Cause(ctx), ErrLost)
+	// The handler may have returned before it reached the messages that it does not report.
+	unreached := errors.Is(context.Cause(ctx), ErrLost)
+	why := "another job of its batch was stopped"
+	if batch[0].isOfStream() && len(failed) > 0 { // it has reached those before its first failure, if it has kept their order
+		unreached = isReordered(given)
+		why = "another message of its batch has failed"
+	}
 	known := 0
 	var errs []error
 	for _, m := range batch {
@@ -143,8 +151,8 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 		if cancelled && err != nil && !isVerdict(err) { // drivers often do not wrap the context's error
 			m.GiveBack()
 		}
-		if lost && err == nil && m.in.stopped() == nil { // the handler may have returned before it reached m
-			m.decide(verdict{kind: release, delay: interrupted, reason: "another job of its batch was stopped"})
+		if unreached && err == nil && m.in.stopped() == nil {
+			m.decide(verdict{kind: release, delay: interrupted, reason: why})
 		}
 		c.conclude(ctx, m, err, o)
 	}
@@ -155,6 +163,12 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 	for _, m := range batch { // only now, so that their acks can share requests
 		m.awaitLargeResult(ctx)
 	}
+}
+
+// isReordered reports whether a handler has sorted the messages of one partition by anything but their offsets.
+func isReordered(batch []*Message) bool {
+	batch = slices.DeleteFunc(batch, func(m *Message) bool { return m == nil }) // filters leave nil behind
+	return !slices.IsSortedFunc(batch, func(a, b *Message) int { return cmp.Compare(a.Offset, b.Offset) })
 }
 
 // isVerdict reports whether an error says what becomes of its message.

@@ -3,6 +3,7 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -204,8 +205,37 @@ func TestRolledBackBatchRejectsOnlyItsBadRecord(t *testing.T) {
 		return nil
 	}
 	options := client.Options{BatchSize: 4, Backoff: func(int) time.Duration { return time.Millisecond }}
-	work(t, func(ctx context.Context) error { return b.Client().SubscribeBatchInOrder(ctx, "events", transaction, options) })
+	work(t, func(ctx context.Context) error {
+		return b.Client().SubscribeBatchInOrder(ctx, "events", transaction, options)
+	})
 	for _, want := range []string{"first", "last"} {
+		if got := <-written; got != want {
+			t.Fatalf("%q is written, want %q", got, want)
+		}
+	}
+}
+
+func TestSortedBatchSkipsNothingAfterAFailure(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	publish(t, b.Client(), "events", "c", "b", "a")
+	written := make(chan string, 8)
+	var hasFailed atomic.Bool
+	handler := func(_ context.Context, batch []*client.Message) client.Failed {
+		slices.SortFunc(batch, func(x, y *client.Message) int { return bytes.Compare(x.Value, y.Value) })
+		for _, m := range batch {
+			if !hasFailed.Swap(true) {
+				return client.Failed{m: errors.New("the database is busy")}
+			}
+			written <- string(m.Value)
+		}
+		return nil
+	}
+	options := client.Options{BatchSize: 3, Backoff: func(int) time.Duration { return time.Millisecond }}
+	work(t, func(ctx context.Context) error {
+		return b.Client().SubscribeBatchInOrder(ctx, "events", handler, options)
+	})
+	for _, want := range []string{"c", "b", "a"} {
 		if got := <-written; got != want {
 			t.Fatalf("%q is written, want %q", got, want)
 		}

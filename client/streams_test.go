@@ -245,7 +245,8 @@ func TestBatchesInOrder(t *testing.T) {
 	stop := work(t, func(ctx context.Context) error { return c.SubscribeBatchInOrder(ctx, "events", handler, options) })
 	b.AwaitCaughtUp("events", "sink")
 	stop()
-	if want := []string{"a b c", "b", "c", "d e f", "g"}; !slices.Equal(batches, want) {
+	// The handler has reversed its batch, so it may have stopped before it reached "a".
+	if want := []string{"a b c", "a", "b", "c", "d e f", "g"}; !slices.Equal(batches, want) {
 		t.Errorf("the batches are %q, want %q", batches, want)
 	}
 }

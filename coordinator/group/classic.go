@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/coordinator/stored"
 )
 
 // classicGroup is a group of the classic protocol: its members agree among
@@ -43,7 +45,8 @@ type classicGroup struct {
 	// that one came since it was last looked at.
 	initial, grown bool
 
-	saved bool // there is a record of it
+	saved    bool                      // there is a record of it
+	recorded stored.GroupMetadataValue // that record
 }
 
 // classicState is a classic group's state.

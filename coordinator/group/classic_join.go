@@ -241,7 +241,7 @@ func (m *Machine) expel(now time.Time, g *group, id string) {
 		m.pendingGone(now, g)
 		return
 	}
-	m.removeClassic(g, c.members[id])
+	m.removeClassic(now, g, c.members[id])
 	m.classicLost(now, g, "a member that found no place left")
 }
 

@@ -173,7 +173,7 @@ func (m *Machine) classicLeave(now time.Time, req *Request, body *kmsg.LeaveGrou
 	for i := range body.Members {
 		leaving := kmsg.NewLeaveGroupResponseMember()
 		leaving.MemberID, leaving.InstanceID = body.Members[i].MemberID, body.Members[i].InstanceID
-		leaving.ErrorCode = m.leave(g, &body.Members[i])
+		leaving.ErrorCode = m.leave(now, g, &body.Members[i])
 		left = left || leaving.ErrorCode == 0
 		resp.Members = append(resp.Members, leaving)
 	}
@@ -194,7 +194,7 @@ func leaveResponse(resp *kmsg.LeaveGroupResponse) *kmsg.LeaveGroupResponse {
 }
 
 // leave takes one member out; the rebalance is the caller's.
-func (m *Machine) leave(g *group, leaving *kmsg.LeaveGroupRequestMember) int16 {
+func (m *Machine) leave(now time.Time, g *group, leaving *kmsg.LeaveGroupRequestMember) int16 {
 	if g == nil || g.classic == nil {
 		return kerr.UnknownMemberID.Code
 	}
@@ -220,6 +220,6 @@ func (m *Machine) leave(g *group, leaving *kmsg.LeaveGroupRequestMember) int16 {
 		why = " (" + clip(*leaving.Reason) + ")"
 	}
 	m.note(g, "member %q left%s", id, why)
-	m.removeClassic(g, c.members[id])
+	m.removeClassic(now, g, c.members[id])
 	return 0
 }

@@ -1,6 +1,8 @@
 package group
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -94,7 +96,7 @@ func (m *Machine) completeJoin(now time.Time, g *group) {
 	for _, id := range c.ids() {
 		if member := c.members[id]; member.join == nil && member.instanceID == nil {
 			m.note(g, "member %q did not join in time", id)
-			m.removeClassic(g, member)
+			m.removeClassic(now, g, member)
 		}
 	}
 	c.ensureLeader()
@@ -149,7 +151,7 @@ func (m *Machine) expireSync(now time.Time, g *group) {
 	for _, id := range c.ids() {
 		if member := c.members[id]; !member.synced {
 			m.note(g, "member %q did not sync in time", id)
-			m.removeClassic(g, member)
+			m.removeClassic(now, g, member)
 		}
 	}
 	m.classicLost(now, g, "members did not sync in time")
@@ -165,11 +167,32 @@ func (m *Machine) syncedMaybe(g *group) {
 // removeClassic takes a member out of the group. What it waits for is answered
 // with UNKNOWN_MEMBER_ID, so that it joins anew if it is there. classicLost, or
 // what a rebalance does, has to follow.
-func (m *Machine) removeClassic(g *group, member *classicMember) {
+func (m *Machine) removeClassic(now time.Time, g *group, member *classicMember) {
 	m.timers.stop(timerKey{sessionTimer, g.id, member.id})
 	m.answerJoin(g, member, refusal(member.join, "", kerr.UnknownMemberID))
 	m.answerSync(member, kerr.UnknownMemberID.Code, g.classic)
 	g.classic.remove(member)
+	m.recordRemoval(now, g, member.id)
+}
+
+// removalsRecordedAfter lets the members that leave together share one record.
+const removalsRecordedAfter = 100 * time.Millisecond
+
+// recordRemoval keeps a member from returning if the coordinator moves before the rebalance has ended. The next
+// coordinator would wait a whole session for it. So the last record is written again with the shortest session for that
+// member. Leaving the member out would not do, because nothing would start a rebalance for its partitions.
+func (m *Machine) recordRemoval(now time.Time, g *group, id string) {
+	c := g.classic
+	i, found := slices.BinarySearchFunc(c.recorded.Members, id, func(saved stored.MemberMetadata, id string) int {
+		return strings.Compare(saved.ID, id)
+	})
+	if !found {
+		return
+	}
+	c.recorded.Members[i].SessionTimeoutMillis = 1
+	if key := (timerKey{recordTimer, g.id, ""}); !m.timers.isSet(key) {
+		m.timers.set(key, now.Add(removalsRecordedAfter), func(time.Time) { m.recordClassic(g) })
+	}
 }
 
 // classicLost goes on after members were removed.
@@ -206,7 +229,7 @@ func (m *Machine) expireSession(now time.Time, g *group, member *classicMember) 
 	} else {
 		m.note(g, "member %q was not heard of for %v", member.id, member.sessionTimeout)
 	}
-	m.removeClassic(g, member)
+	m.removeClassic(now, g, member)
 	m.classicLost(now, g, "a member's session timed out")
 }
 
@@ -237,7 +260,13 @@ func (m *Machine) saveClassic(g *group) {
 		})
 	}
 	c.saved = true
-	m.record(stored.GroupMetadataKey{Group: g.id}.Append(nil), value.Append(nil))
+	c.recorded = value
+	m.recordClassic(g)
+}
+
+func (m *Machine) recordClassic(g *group) {
+	m.timers.stop(timerKey{recordTimer, g.id, ""})
+	m.record(stored.GroupMetadataKey{Group: g.id}.Append(nil), g.classic.recorded.Append(nil))
 }
 
 // classicTombstones deletes the group's record, stops its timers, and leaves it
@@ -247,6 +276,7 @@ func (m *Machine) classicTombstones(g *group) {
 	if c.saved {
 		m.record(stored.GroupMetadataKey{Group: g.id}.Append(nil), nil)
 	}
+	m.timers.stop(timerKey{recordTimer, g.id, ""})
 	for id := range c.pending {
 		m.timers.stop(timerKey{joinTimer, g.id, id})
 	}

@@ -99,6 +99,7 @@ func classicFrom(v stored.GroupMetadataValue) (*classicGroup, error) {
 	c.protocol = v.Protocol
 	c.stateSince = fromMillis(v.StateMillis)
 	c.saved = true
+	c.recorded = v
 	if len(v.Members) > 0 && v.Protocol == nil {
 		return nil, fmt.Errorf("%d members have no protocol", len(v.Members))
 	}

@@ -25,6 +25,7 @@ const (
 	assignTimer                     // a consumer group's target assignment
 	rejoinTimer                     // a classic member of a consumer group that is to join again
 	syncTimer                       // one that is to send SyncGroup
+	recordTimer                     // a classic group whose removed members are to be recorded
 )
 
 // timers is a heap of timers. Postponing one, as each heartbeat does, costs only a map lookup: its

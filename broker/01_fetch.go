@@ -178,6 +178,10 @@ func (f *fetchCall) redirectToLeader(it *fetchItem) bool {
 	if leader.Node < 0 || leader.Node == self || slices.Contains(leader.InSync, self) {
 		return false
 	}
+	// A client with outdated metadata needs the error, which makes it refresh. It may not even know the leader's node.
+	if epoch := it.params.currentEpoch; epoch >= 0 && epoch != leader.Epoch {
+		return false
+	}
 	it.nearest = leader.Node
 	it.result = unknownPartition(nil)
 	return true

@@ -101,6 +101,7 @@ type Meter struct {
 
 	hadMembers     bool      // at the last reading of a consumer group
 	committedAlone time.Time // when it last committed progress without having members
+	commitsAlone   int       // how often it has done so, with less than assignedFor in between
 
 	queues map[string]*stallDetector // by topic
 }
@@ -184,16 +185,18 @@ func (m *Meter) Read(r *Reading) Sample {
 // be many minutes apart.
 const assignedFor = 30 * time.Minute
 
-// findAssignedReader recognizes a reader that assigns its partitions, and so commits without joining the group.
+// findAssignedReader recognizes a reader that assigns its partitions, and so commits without joining the group. That
+// takes two commits, because a single one may be an operator's reset.
 func (m *Meter) findAssignedReader(s *Sample) {
-	switch {
-	case s.Consumers > 0:
-		m.committedAlone = time.Time{}
-	case s.Done > 0 && !m.hadMembers: // otherwise it is the last commit of a member that has left
+	if s.Consumers > 0 || s.At.Sub(m.committedAlone) >= assignedFor {
+		m.commitsAlone = 0
+	}
+	if s.Done > 0 && s.Consumers == 0 && !m.hadMembers { // otherwise it is the last commit of a member that has left
 		m.committedAlone = s.At
+		m.commitsAlone++
 	}
 	m.hadMembers = s.Consumers > 0
-	s.Assigned = s.At.Sub(m.committedAlone) < assignedFor
+	s.Assigned = m.commitsAlone > 1
 }
 
 // walk sums the progress of a group's partitions during one call of Read.

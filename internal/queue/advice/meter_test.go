@@ -188,7 +188,10 @@ func TestReaderThatAssignsItsPartitions(t *testing.T) {
 			{End: 100 * minute, Committed: committed, Lag: 100*minute - committed},
 		}}))
 	}
-	read(9, 0)
+	read(1, 0)
+	if a := read(2, 100); a.State != Nobody {
+		t.Errorf("after a single commit it is %s: %s", a.State, a.Text)
+	}
 	for minute := int64(10); minute <= 60; minute++ {
 		if a := read(minute, 1000*(minute/10)); a.State != OK || !strings.Contains(a.Text, "assign their own partitions") {
 			t.Fatalf("after %d minutes it is %s: %s", minute, a.State, a.Text)

@@ -304,6 +304,15 @@ class RunTasksTest(unittest.TestCase):
             self.outer.enqueue([])
         self.assertEqual(len(calls), 1)
 
+    def test_an_eager_task_cannot_enqueue_itself_for_ever(self) -> None:
+        self.tasks.eager = True
+
+        @self.tasks.task(queue="q")
+        def poll() -> None:
+            poll.using(delay=60).enqueue()
+
+        self.assertRaisesRegex(RuntimeError, "always enqueue itself", poll.enqueue)
+
     def test_eager_mode_reports_what_it_cannot_run(self) -> None:
         tasks = Tasks(Fanfold("http://127.0.0.1:1"), eager=True)
         remote = tasks.remote(queue="q")(send)

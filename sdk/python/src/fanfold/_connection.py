@@ -12,13 +12,16 @@ from contextlib import ExitStack, contextmanager
 from functools import cache, partial, partialmethod
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._client import Fanfold
 from ._transport import Config
 from ._wire import Json
 
-Context = ssl.SSLContext  # gevent and truststore replace that name with a subclass
+if TYPE_CHECKING:
+    Context = ssl.SSLContext
+else:  # gevent and truststore replace that name with a subclass, perhaps before this module is imported
+    Context = next(kind for kind in reversed(ssl.SSLContext.__mro__) if kind.__module__ == "ssl")
 
 # The methods that are recorded, with their parameters.
 LOADERS = {
@@ -86,10 +89,10 @@ def recording_tls() -> Iterator[None]:
 
 def _describe_tls(context: Context) -> Json:
     """A class that verifies in its own way, as truststore's does, wraps the context that has the certificates."""
-    kind = Context if type(context).wrap_bio is Context.wrap_bio else type(context)
+    kind = type(context)
     wrapped = [value for value in vars(context).values() if isinstance(value, Context)]
     return {
-        "class": f"{kind.__module__}:{kind.__qualname__}",
+        "class": kind.wrap_bio is not Context.wrap_bio and f"{kind.__module__}:{kind.__qualname__}",
         "steps": [step for one in (context, *wrapped) for step in vars(one).get("_fanfold_steps", ())],
         "settings": {name: getattr(context, name) for name in SETTINGS},
     }
@@ -113,7 +116,7 @@ def connect(described: Json, secret: Callable[[str], Any]) -> Fanfold:
     options = dict(described)
     options.update({name: partial(secret, name) for name in ("password", "token") if described[name] is True})
     if tls := described["tls"]:
-        options["tls"] = context = resolve_name(tls["class"])(ssl.PROTOCOL_TLS_CLIENT)
+        options["tls"] = context = (resolve_name(tls["class"]) if tls["class"] else Context)(ssl.PROTOCOL_TLS_CLIENT)
         for method, arguments in tls["steps"]:
             with ExitStack() as files:
                 getattr(context, method)(*(_decode(kind, value, files) for kind, value in arguments))

@@ -13,11 +13,13 @@ import sys
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from ._handlers import result_of
 from ._job import Job
 from ._leases import Event, Lease
+from ._log import log
 from ._middleware import run_plain
 from ._results import Result
 from ._wire import T
@@ -27,11 +29,15 @@ if TYPE_CHECKING:
 
 Wait = Callable[[Awaitable[object]], object]  # returns the result of an async task
 
-is_inline = ContextVar("fanfold_is_inline", default=False)  # it is true in such a job
+MAX_DEPTH = 50  # Python's stack has room for about twice as many
+
+depth = ContextVar("fanfold_inline_depth", default=0)  # of the enqueues that enclose the running code
 
 
 def run_job(tasks: Tasks, call: TaskCall[Any], name: str, wait: Wait) -> Result:
     """Passes the job through the same encoding and middleware as a worker, and raises the task's exception."""
+    if depth.get() == MAX_DEPTH:
+        raise RuntimeError(f"{MAX_DEPTH} tasks are running inside each other; does a task always enqueue itself?")
     [message] = tasks._encode([call])
     taken = {"key": None, **json.loads(message.json), "job": name, "deliveries": 1}
     job: Job[bytes] = Job(Lease(taken, 0, outcomes=False, shutdown=Event(), keep_results=True), "bytes")
@@ -42,9 +48,17 @@ def run_job(tasks: Tasks, call: TaskCall[Any], name: str, wait: Wait) -> Result:
         return wait(result) if inspect.isawaitable(result) else result
 
     context = copy_context()
-    context.run(is_inline.set, True)
+    context.run(depth.set, depth.get() + 1)
     context.run(run_plain, tasks._all_middleware(), job, run)
     return job._lease.result or Result()
+
+
+@cache
+def _warn_once_of_thread() -> None:
+    log.warning(
+        "a task that async code starts with enqueue runs in another thread, so it cannot see the caller's database "
+        "transaction; call enqueue_async there"
+    )
 
 
 def from_plain_code(run: Callable[[Wait], T]) -> T:
@@ -56,6 +70,8 @@ def from_plain_code(run: Callable[[Wait], T]) -> T:
 
     if not asyncio._get_running_loop():
         return run_here()
+    if "django.db" in sys.modules:
+        _warn_once_of_thread()
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(copy_context().run, run_here).result()
 

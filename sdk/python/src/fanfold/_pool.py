@@ -194,7 +194,8 @@ class Pool:
 
     def _is_surplus(self, child: Child) -> bool:
         has_spare = any(other.idle_for > IDLE_FOR and other.takes_jobs for other in self.children if other is not child)
-        return child.is_extra and (has_spare or not self._keeps_spare)
+        can_be_replaced = not self.must_share
+        return child.is_extra and can_be_replaced and (has_spare or not self._keeps_spare)
 
     def _permanent_children(self) -> int:
         """A full child counts even if it is retiring, because its replacement would have nothing to do yet.
@@ -237,7 +238,7 @@ class Pool:
         was_expected = bool(child.ended_because)
         child.close(status)
         what = f"worker process {child.process.pid} {describe_exit(status)}"
-        if was_expected and status:
+        if was_expected and status and not child.is_starting:
             log.warning("%s, because it could not exit by itself", what)
         if self.is_stopping:
             if not was_expected and child.runs:

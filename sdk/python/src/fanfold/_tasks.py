@@ -383,8 +383,6 @@ class Tasks:
         if isinstance(extra_queues, str):
             raise TypeError(f"extra_queues is a list of names, such as [{extra_queues!r}]")
         check_on_failure(on_failure)
-        if not isinstance(eager, bool):  # such as "0" from the environment
-            raise TypeError(f"eager is {eager!r}; it must be True or False")
         self.eager = eager
         self._eager_endings: dict[str, Json] = {}  # by ref, the oldest first
         self._extra_queues = {_check_queue(queue, "extra_queues") for queue in extra_queues}
@@ -396,6 +394,17 @@ class Tasks:
         self._outbox_table = outbox_table
         self._tasks: dict[str, Task[..., Any]] = {}
         self._recorded: list[TaskCall[Any]] | None = None  # see testing.record_tasks
+
+    @property
+    def eager(self) -> bool:
+        """Whether each task runs inside its enqueue."""
+        return self._eager
+
+    @eager.setter
+    def eager(self, eager: bool) -> None:
+        if not isinstance(eager, bool):  # such as "0" from the environment
+            raise TypeError(f"eager is {eager!r}; it must be True or False")
+        self._eager = eager
 
     def task(
         self, *, queue: str, name: str | None = None, **retries: Unpack[RetryOptions]

@@ -7,7 +7,7 @@ import django
 from django.apps import apps
 from django.utils.module_loading import autodiscover_modules
 
-from .._inline import is_inline
+from .. import _inline
 from .._options import Middleware
 from .._tasks import Tasks
 from ._connections import async_job, plain_job
@@ -30,11 +30,11 @@ class DjangoTasks(Tasks):
         return [self._with_connections, *self._middleware]  # the program's middleware may use the database too
 
     def _with_connections(self, _: object, call_next: Callable[[], object]) -> object:
-        if is_inline.get():  # closing a connection would end the transaction of the test
+        if _inline.depth.get():  # closing a connection would end the transaction of the test
             return call_next()
         with plain_job():
             return call_next()
 
     def _call(self, function: Callable[[], object]) -> object:
         returned = function()
-        return _in_async_job(returned) if inspect.isawaitable(returned) and not is_inline.get() else returned
+        return _in_async_job(returned) if inspect.isawaitable(returned) and not _inline.depth.get() else returned

@@ -87,7 +87,7 @@ func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, 
 	}
 	isRepeat := age != nil
 	if isRepeat && s.queues.HasGrown(t, *age+repeatTransit) {
-		return nil, errorf(Conflict, "the publish is not repeated, because a job could run twice: topic %q has got more partitions since the first attempt", topic)
+		return nil, errorf(Conflict, "the publish is not repeated, because a job could run twice: partitions were added to topic %q around the first attempt, or since", topic)
 	}
 	from := token.producerIn(t, c)
 	// A repeat must choose the same partition, and the next token chooses the next one.

@@ -874,6 +874,15 @@ class Pooling(Processes):
         self.events("crash")
         self.await_log("has started", 3)  # although no job waits
 
+    def test_a_job_waits_for_a_slow_import_and_keeps_its_rate_permit(self):
+        self.write("app.py", APPLICATION + "time.sleep(1.5)")
+        self.enqueue("hold", "other")
+        self.client.declare("q", rate="1/1h")
+        self.worker_with("SLOW_IMPORT = 60\nfanfold._pooled_worker.WAIT_FOR_CHILD = 0.3")
+        self.events("hold")
+        self.enqueue("quick")
+        self.events("quick")
+
     def test_a_job_is_told_to_stop_while_the_main_process_is_suspended(self):
         self.client.declare("q", visibility=3)
         self.enqueue("obey")

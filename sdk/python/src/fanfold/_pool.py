@@ -38,6 +38,7 @@ class Pool:
         self._bound = 2 * options.processes + 2  # on the children that have jobs of one queue
         self._max_isolated: int = options.max_isolated or options.processes + 2
         self._starting: set[Child] = set()
+        self._started_together = 0  # the peak size of _starting since it was last empty
         self._waiting: list[Run] = []
         # A returned job has used up a permit of its queue's rate, so a slow import must begin before the next take.
         self._keeps_spare = False
@@ -133,10 +134,11 @@ class Pool:
     def _assign(self) -> None:
         self._will_assign = False
         runs, self._waiting = self._waiting, []
+        for_import = self._import_limit() if self._starting else 0
         for run in runs:
             if run.is_cancelled():
                 run.finish({})
-            elif run.has_waited_too_long():
+            elif run.has_waited_too_long(for_import):
                 self._keeps_spare |= not run.is_suspect and bool(self._starting)
                 run.finish({})
             elif child := self._child_for(run):
@@ -173,15 +175,19 @@ class Pool:
         if child.idle_for > IDLE_FOR and self._is_surplus(child):
             child.exit("the process is idle")
 
+    def _import_limit(self) -> float:
+        """Children that import the application at the same time may have to share one core."""
+        return (self._started_together + 1) * self._start_time + BLOCKED_IMPORT
+
     def _follow_start(self, child: Child) -> None:
         has_others = len(self.children) > len(self._starting)
         if child.is_starting:
-            # The permanent children start together, and may have to share one core.
-            if has_others and child.age > (self._options.processes + 1) * self._start_time + BLOCKED_IMPORT:
+            if has_others and child.age > self._import_limit():
                 self._share(f"worker process {child.process.pid} is still importing the application")
                 child.process.kill()
             return
         self._starting.remove(child)
+        self._lacks_slot = False  # the workers have not seen this child's slots yet
         if self.must_share and has_others:
             self.must_share = False
             log.info("jobs no longer share processes, because a further one has imported the application")
@@ -215,7 +221,9 @@ class Pool:
         free_for_suspects = self._max_isolated - sum(child.is_isolated for child in self.children)
         for_jobs = math.ceil(jobs / concurrency) + min(suspects, free_for_suspects)
         self.needs_response &= not any(child.responds for child in self.children)
-        needs_one = self.needs_response or (self._keeps_spare and self._lacks_slot)
+        # If the application freezes a child without a job, it would freeze a further one too.
+        would_freeze = any(child.is_frozen and not child.runs for child in self.children if not child.is_starting)
+        needs_one = self.needs_response or (self._keeps_spare and self._lacks_slot and not would_freeze)
         return self._permanent_children() < self._options.processes or max(for_jobs, needs_one) > len(self._starting)
 
     def _start_missing(self) -> None:
@@ -228,6 +236,7 @@ class Pool:
             self._failed_to_start(f"a worker process cannot start: {error}")
             return
         child.is_extra = self._permanent_children() >= self._options.processes
+        self._started_together = max(self._started_together, len(self._starting) + 1) if self._starting else 1
         self.children.append(child)
         self._starting.add(child)
 

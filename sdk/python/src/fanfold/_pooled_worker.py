@@ -40,8 +40,9 @@ class Run:
         self._forwarded: object = None
         self.stopped_at = math.inf  # when its child was last told to stop it
 
-    def has_waited_too_long(self) -> bool:
-        patience = min(WAIT_FOR_CHILD, WAIT_SHARE * (self.lease.overruns_at - self._call.since))
+    def has_waited_too_long(self, for_import: float) -> bool:
+        """A job waits for a child that is starting, because its return would use up a permit of its queue's rate."""
+        patience = min(WAIT_FOR_CHILD + for_import, WAIT_SHARE * (self.lease.overruns_at - self._call.since))
         return monotonic() > self._call.since + patience
 
     def has_backlog(self) -> bool:

@@ -39,8 +39,9 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 
 // SubscribeBatchInOrder is like [Client.SubscribeInOrder], but passes up to [Options.BatchSize] consecutive messages of
 // one partition to the handler. If the handler reports a failure or a rejection, all later messages of the batch are
-// delivered again, so it can stop at the first one. Earlier messages count as done, so a handler that works on them in
-// parallel must report each one that it has not finished. Each message that it has reported is redelivered alone.
+// delivered again, so it can stop at the first one. Messages with a lower offset count as done, so a handler that works
+// in another order or in parallel must report each one that it has not finished, as [AllFailed] does. Each message that
+// it has reported is redelivered alone.
 func (c *Client) SubscribeBatchInOrder(ctx context.Context, topic string, handler BatchHandler, options Options) error {
 	o, err := options.forBatches(topic)
 	if err != nil {

@@ -64,7 +64,7 @@ func (b *Broker) GroupDeadLetters(topic, group string, count int) []DeadLetter {
 	reader := b.Client()
 	b.ask(func(ctx context.Context, c *admin.Client) error {
 		return until(ctx, func() (_ bool, err error) {
-			letters, notQueue = queueLetters(ctx, c, topic, group, count)
+			letters, notQueue = queueLetters(ctx, c, topic, group, max(count, 1))
 			if notQueue != nil { // it is a consumer group, or its first member is still starting
 				letters, err = streamLetters(ctx, reader, topic, group)
 			}
@@ -72,7 +72,7 @@ func (b *Broker) GroupDeadLetters(topic, group string, count int) []DeadLetter {
 		}, func() string {
 			missing := fmt.Sprintf("%s has %d dead letters, not %d", group, len(letters), count)
 			if notQueue != nil {
-				missing += fmt.Sprintf("; a stream reader needs Options.DeadLetterTopic, and as a queue: %v", notQueue)
+				missing += fmt.Sprintf("; for a stream, set Options.DeadLetterTopic and pass the source topic and the group to GroupDeadLetters; as a queue: %v", notQueue)
 			}
 			return missing
 		})

@@ -920,6 +920,22 @@ class Pooling(Processes):
         self.assertEqual(self.log().count("jobs share the existing processes"), 1)
         self.assertEqual(self.log().count("Address already in use"), 1)
 
+    def test_a_hang_in_the_only_possible_process_does_not_make_jobs_wait_for_a_long_one(self):
+        lock = "import fcntl; lock = open('lock', 'w'); fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)"
+        self.write("app.py", APPLICATION + lock)
+        self.client.declare("q", max_deliveries=1, max_running_time=1, visibility=2)
+        self.enqueue("hold", "other")
+        self.worker("--concurrency 2")
+        [holding] = self.events("hold")
+        self.enqueue("hold", gate="never")
+        self.await_log("gets no more jobs")
+        self.enqueue("quick", "other")
+        self.assertEqual(self.events("quick")[0]["pid"], holding["pid"])
+        self.write("gate")
+        self.await_end_of(holding)
+        self.enqueue("quick", "other")
+        self.events("quick", 2)
+
     def test_an_application_that_waits_for_a_lock_shares_one_process(self):
         self.write("app.py", APPLICATION + "import fcntl; lock = open('lock', 'w'); fcntl.flock(lock, fcntl.LOCK_EX)")
         self.enqueue("hold", "other")

@@ -1,6 +1,7 @@
 """A child of the worker command. It runs the jobs that the holder sends, and makes no request for them."""
 
 import asyncio
+import math
 import os
 import resource
 import signal
@@ -36,6 +37,8 @@ def _on_unhandled_signal(number: int, _: object) -> None:
 
 
 def _excess_memory(limit: float) -> str | None:
+    if limit == math.inf:  # saves a system call for each job
+        return None
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
     if peak > limit:
         with suppress(OSError, IndexError):  # on Linux, ru_maxrss starts at the holder's peak

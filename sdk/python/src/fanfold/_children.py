@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import fcntl
 import json
+import math
 import os
 import signal
 import subprocess
@@ -76,6 +77,7 @@ class Child:
         self._blocked_for = 0.0
         self._blocked_jobs: list[str] = []  # the receipts of those that need the event loop
         self._jobs_done = 0
+        self._before_hang: list[Run] = []  # the jobs that it had when a hang made it retire
         self._beat_at = 0.0
         self._options = options
         self._changed = changed
@@ -117,7 +119,17 @@ class Child:
 
     @property
     def takes_jobs(self) -> bool:
-        return self.responds and not (self.is_retiring or self.is_isolated or self._blocked_for > STALLED_AFTER)
+        return self._can_run_jobs and not self.is_retiring
+
+    @property
+    def is_lingering(self) -> bool:
+        """It retires only because of a hang, and an older job still keeps it from exiting."""
+        awaited = (run for run in self._before_hang if run.receipt in self.runs and not run.is_abandoned)
+        return self._can_run_jobs and any(awaited)
+
+    @property
+    def _can_run_jobs(self) -> bool:
+        return self.responds and not (self.is_isolated or self._blocked_for > STALLED_AFTER)
 
     @property
     def is_full(self) -> bool:
@@ -173,6 +185,7 @@ class Child:
         if not self.is_retiring and not self.ended_because:
             log.warning("worker process %d %s, so it gets no more jobs", self.process.pid, problem)
         self.is_retiring = True
+        self._before_hang = []
 
     def supervise(self, elapsed: float, start_time: float) -> None:
         """`start_time` is how long an import may take without counting as a freeze."""
@@ -203,7 +216,9 @@ class Child:
         unhealthy = {run: problem for run in self.runs.values() if (problem := self._problem_of(run))}
         has_healthy_job = len(unhealthy) < len(self.runs)
         for run, problem in unhealthy.items():
-            self.retire(f"is still running job {run.lease.name}, which {problem}")
+            if not self.is_retiring:
+                self.retire(f"is still running job {run.lease.name}, which {problem}")
+                self._before_hang = list(self.runs.values())
             if not run.is_abandoned:
                 self.send("report_hang", run.receipt)
             if has_healthy_job:
@@ -231,6 +246,7 @@ class Child:
             # this job, whereas silence counts as a crash, and the broker then finds the cause by isolation.
             lease.extend_at = monotonic() + SHORT_STALL
             if monotonic() > lease.overruns_at + HANGS_AFTER:
+                lease.extend_at = math.inf  # also while the child exits
                 return "is stalled beyond its maximum running time"
         return None
 

@@ -77,7 +77,7 @@ class Pool:
             self._warn_of_wait(
                 topic, f"its jobs are in {self._bound} processes, and none of these can take another job"
             )
-        elif self.must_share and self.children and all(child.is_retiring and child.runs for child in self.children):
+        elif self.must_share and not slots and any(child.is_retiring and child.runs for child in self.children):
             self._warn_of_wait(topic, "no process can start until the old one has finished its jobs")
         return int(min(places, slots))
 
@@ -94,7 +94,10 @@ class Pool:
 
     def _candidates(self, topic: str) -> list[Child]:
         may_spread = len(self.children) < self._bound or self._spread_of(topic) < self._bound
-        usable = (child for child in self.children if child.takes_jobs and self._free_slots(child))
+        willing = [child for child in self.children if child.takes_jobs]
+        if self.must_share and not willing:  # no replacement can start before these exit
+            willing = [child for child in self.children if child.is_lingering]
+        usable = (child for child in willing if self._free_slots(child))
         allowed = (child for child in usable if may_spread or child.queues[topic])
         return [child for child in allowed if self._owner_of(child) in (None, topic)]
 

@@ -252,6 +252,7 @@ func (p *Partition) renew(first, last int64, v Verdict, o *Options) {
 		if !p.cfg.NoRenewal { // with that setting, only the notice of a shutdown gets here
 			r.lock = lock
 			r.renewed = true
+			r.fullLock = 0
 		}
 		if v.shutsDown() {
 			p.noteShutdown(r, v)
@@ -292,6 +293,9 @@ func (p *Partition) ExtendLocks(by time.Duration) {
 		if r.cutOffAt != 0 {
 			r.cutOffAt += instant(by)
 		}
+		if r.fullLock != 0 {
+			r.fullLock += instant(by)
+		}
 		p.index(r)
 	}
 }
@@ -314,23 +318,6 @@ func (p *Partition) Leave(now time.Time, member string) {
 	}
 	for _, o := range p.owners {
 		o.memberLeft = o.memberLeft || o.in.ID != "" && o.acceptedBy == member
-	}
-}
-
-// reconnectWithin is how long a member of an ordered queue keeps its locks without a connection. It may notice the loss
-// only at its next renewal, which the Go library sends at least once a minute.
-const reconnectWithin = 70 * time.Second
-
-// Disconnect is Leave for a member whose connection has ended without notice. If only a proxy has closed it, the
-// member's handlers still run. So with order by key it keeps its locks, or later jobs could overtake those handlers.
-func (p *Partition) Disconnect(now time.Time, member string) {
-	if !p.cfg.Ordered {
-		p.Leave(now, member)
-		return
-	}
-	p.Tick(now)
-	for _, s := range p.owners[holder{member: member}].spans() {
-		p.changeInMemory(s.first, s.last, func(r *run) { r.lock = min(r.lock, p.after(reconnectWithin)) })
 	}
 }
 

@@ -170,6 +170,8 @@ type owner struct {
 	memberLeft bool
 	looks      bool // see looks.go
 	pushes     bool // see cut_off.go
+
+	disconnected bool // see reconnect.go
 }
 
 // New makes a partition from its stored state. Records between the batches of the state,

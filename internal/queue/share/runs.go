@@ -17,6 +17,7 @@ type run struct {
 	since     instant // when it was acquired; 0: not known
 	began     instant // when its running time began, unless it waits; it may be 0 or less
 	cutOffAt  instant // when a pushed run is cut off unless it is renewed; 0 for all other runs
+	fullLock  instant // the lock at the last Disconnect; 0 once the member has renewed it (reconnect.go)
 	started   int64   // when the attempt of an acquired run started, in Unix milliseconds; 0: not known. For a new run, see storeDue
 	// round is the round of writes that will store this state, or 0 if it is stored already.
 	round      uint64
@@ -92,6 +93,7 @@ func (r *run) end(s Status) {
 	r.notAlone = false
 	r.cutOff = false
 	r.cutOffAt = 0
+	r.fullLock = 0
 	r.cause &^= snoozed
 	if r.expired = false; s != Available {
 		r.blocked = false

@@ -215,6 +215,9 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 	if f.watch {
 		return Taken{ready: p.available(now)}, nil
 	}
+	if f.Limits.ReportsStarts && !f.waiting { // among Kafka clients, only the Go library does that
+		p.mu.share.Confirm(now, f.Member)
+	}
 	limits := p.limits(now, f)
 	if limits.MaxRecords <= 0 || p.mu.config.Paced && limits.Most <= 0 || p.withholdsJobs() {
 		return Taken{}, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
@@ -76,7 +77,7 @@ func (s *Service) beginOldest(b group.ShareBegin) error {
 // growthLevel is the feature level from which the metadata records when a topic last got more partitions.
 const growthLevel = 16
 
-func growthKey(t *cluster.Topic) string { return "topic/grown/" + t.Name }
+func growthKey(t *cluster.Topic) string { return catalog.GrownPrefix + t.Name }
 
 // RecordGrowth must be called just before a topic gets more partitions, so that every image with them has the record.
 func (s *Service) RecordGrowth(ctx context.Context, id cluster.TopicID) error {
@@ -97,4 +98,18 @@ func (s *Service) HasGrown(t *cluster.Topic, within time.Duration) bool {
 	recorded, _ := s.node.Image().Definition(growthKey(t))
 	millis, err := strconv.ParseInt(recorded.Value, 10, 64)
 	return err == nil && s.host.Now().Sub(time.UnixMilli(millis)) <= within
+}
+
+// staleAfterStall is how long after a stall a node's metadata may still be that from before it.
+const staleAfterStall = 5 * time.Second
+
+// CatchUpAfterStall waits for the current metadata if this node has just stood still. It may have missed a topic's
+// growth, and still have requests whose clients have since repeated them at another node.
+func (s *Service) CatchUpAfterStall(ctx context.Context) error {
+	now := time.Now()
+	if now.Sub(s.host.Stalls.Woke(now)) > staleAfterStall {
+		return nil
+	}
+	_, err := s.CurrentImage(ctx)
+	return err
 }

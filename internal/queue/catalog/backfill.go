@@ -86,6 +86,9 @@ const StreamPrefix = "stream/"
 // SchedulePrefix begins the key of a schedule, which also belongs to its topic and to no queue.
 const SchedulePrefix = cluster.SchedulePrefix
 
+// GrownPrefix begins the key of the time at which a topic last got more partitions.
+const GrownPrefix = "topic/grown/"
+
 // LooseDefinitions returns the changes that remove what gateways have defined for a queue before it had an
 // entry. Such definitions have only its topic as their owner. If the group has a name of its own, their keys
 // end in topic~group.
@@ -101,7 +104,7 @@ func LooseDefinitions(image *cluster.Image, q queuewire.Queue) (removals []clust
 			group = q.Topic
 		}
 		ofTopic := strings.HasPrefix(key, deletedPrefix) || strings.HasPrefix(key, StreamPrefix) || strings.HasPrefix(key, SchedulePrefix) ||
-			strings.HasPrefix(key, cluster.MirrorPrefix)
+			strings.HasPrefix(key, cluster.MirrorPrefix) || strings.HasPrefix(key, GrownPrefix)
 		if group == q.Group && !ofTopic && !slices.ContainsFunc(d.Owners, cluster.Owner.IsQueue) {
 			removals = append(removals, cluster.DefinitionChange{Key: key, Remove: true})
 		}

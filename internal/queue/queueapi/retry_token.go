@@ -81,6 +81,9 @@ func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, 
 	if _, err := s.enterWith(c, topic, messages); err != nil {
 		return nil, err
 	}
+	if err := s.queues.CatchUpAfterStall(ctx); err != nil {
+		return nil, errorf(Unavailable, "read the current metadata: %v; try again", err)
+	}
 	t, err := s.topicOf(ctx, topic)
 	if err != nil {
 		return nil, err

@@ -128,6 +128,10 @@ func TestRepeatIsRefusedAfterPartitionsWereAdded(t *testing.T) {
 		if ready := s.want(1, "GET /v1/queues/q", "", http.StatusOK).Ready; ready != 2 {
 			t.Errorf("%d jobs are ready, want 2", ready)
 		}
+		// The record of the growth belongs to the topic, so it outlasts a queue.
+		s.want(1, "DELETE /v1/queues/q", "", http.StatusOK)
+		s.want(1, "PUT /v1/queues/q", "{}", http.StatusCreated)
+		s.publishWithToken(1, fmt.Sprintf("?repeat=%dms", time.Since(began).Milliseconds()), 1, message, http.StatusConflict)
 	})
 }
 

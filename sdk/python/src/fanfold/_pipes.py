@@ -1,7 +1,8 @@
 """The messages between the holder and a child: JSON arrays, whose first element names a method of the receiver.
 
-A line is "NUMBER TEXT." or "NUMBER TEXT+". The second form means that a later line continues this message. A child's
-lines are short enough to be written atomically, so its threads need no lock, whose owner could lose the GIL.
+A line is "NUMBER TEXT." or "NUMBER TEXT+", where TEXT is an array of messages. The second form means that a later line
+continues this text. A child's lines are short enough to be written atomically, so its threads need no lock, whose owner
+could lose the GIL.
 """
 
 import asyncio
@@ -21,24 +22,31 @@ _numbers = itertools.count()
 
 def send_to_holder(pipe: int, *message: object) -> None:
     number = next(_numbers)
-    text = json.dumps(message)
+    text = json.dumps([message])
     for start in range(0, len(text), PART):
         ending = "+" if start + PART < len(text) else "."
         os.write(pipe, f"{number} {text[start : start + PART]}{ending}\n".encode())
 
 
 class Writer:
-    """Sends to a child without blocking. The messages of one iteration of the loop share a write."""
+    """Sends to a child without blocking. The messages of one iteration of the loop share a line."""
 
     def __init__(self, pipe: int) -> None:
         os.set_blocking(pipe, False)
         self._pipe = pipe
+        self._batch: list[object] = []
         self._unsent = bytearray()
 
     def send(self, *message: object) -> None:
-        if not self._unsent:
-            asyncio.get_running_loop().call_soon(self._flush)
-        self._unsent += f"0 {json.dumps(message)}.\n".encode()
+        if not self._batch:
+            asyncio.get_running_loop().call_soon(self._send_batch)
+        self._batch.append(message)
+
+    def _send_batch(self) -> None:
+        batch, self._batch = self._batch, []
+        if batch:  # it is empty after `close`
+            self._unsent += f"0 {json.dumps(batch)}.\n".encode()
+            self._flush()
 
     def _flush(self) -> None:
         try:
@@ -54,6 +62,7 @@ class Writer:
         self._flush()
 
     def close(self) -> None:
+        self._batch.clear()
         self._unsent.clear()
         asyncio.get_running_loop().remove_writer(self._pipe)
 
@@ -93,8 +102,8 @@ class Reader:
             if part.endswith(b"+"):
                 self._parts[number] = text
             else:
-                method, *arguments = json.loads(text)
-                self._methods[method](*arguments)
+                for method, *arguments in json.loads(text):
+                    self._methods[method](*arguments)
 
     def close(self) -> None:
         """Handles the messages that are still in the pipe."""

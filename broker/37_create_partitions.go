@@ -8,6 +8,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -52,20 +53,17 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 	if req.ValidateOnly {
 		return resp
 	}
+	var proposals []func()
 	for i, cmd := range made {
 		if cmd == nil {
 			continue
 		}
-		if err := c.srv.queues.RecordGrowth(ctx, cmd.ID); err != nil {
+		proposals = append(proposals, func() {
+			_, err := c.srv.change(ctx, c.srv.queues.WithGrowthRecord(cmd))
 			fillError(&resp.Topics[i].ErrorCode, &resp.Topics[i].ErrorMessage, err)
-			made[i] = nil
-		}
+		})
 	}
-	proposeEach(ctx, c.srv, made, func(i int, err error) {
-		if out := &resp.Topics[i]; err != nil {
-			fillError(&out.ErrorCode, &out.ErrorMessage, err)
-		}
-	})
+	wait.Parallel(proposals, proposalsInParallel)
 	placed()
 	for i, cmd := range made {
 		if cmd != nil && resp.Topics[i].ErrorCode == 0 {

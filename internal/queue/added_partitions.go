@@ -3,7 +3,6 @@ package queue
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"sync"
@@ -79,18 +78,19 @@ const growthLevel = 16
 
 func growthKey(t *cluster.Topic) string { return catalog.GrownPrefix + t.Name }
 
-// RecordGrowth must be called just before a topic gets more partitions, so that every image with them has the record.
-func (s *Service) RecordGrowth(ctx context.Context, id cluster.TopicID) error {
+// WithGrowthRecord returns a command that also records the time, so that every image with the new partitions has it.
+// Call it just before the proposal.
+func (s *Service) WithGrowthRecord(growth *cluster.CreatePartitions) cluster.Command {
 	image := s.node.Image()
-	t := image.TopicByID(id)
+	t := image.TopicByID(growth.ID)
 	if t == nil || image.FeatureLevel() < growthLevel {
-		return nil
+		return growth
 	}
 	record := cluster.DefinitionChange{
-		Key: growthKey(t), Value: strconv.FormatInt(s.host.Now().UnixMilli(), 10), Owners: []cluster.Owner{cluster.TopicOwner(id)},
+		Key: growthKey(t), Value: strconv.FormatInt(s.host.Now().UnixMilli(), 10), Owners: []cluster.Owner{cluster.TopicOwner(t.ID)},
 	}
-	_, err := s.node.Propose(ctx, &cluster.Define{ID: rand.Uint64() | 1, Changes: []cluster.DefinitionChange{record}})
-	return err
+	define := &cluster.Define{ID: catalog.NewID(), Changes: []cluster.DefinitionChange{record}}
+	return &cluster.Together{ID: catalog.NewID(), Steps: []cluster.Command{growth, define}}
 }
 
 // HasGrown reports whether the topic has got more partitions within the given time.

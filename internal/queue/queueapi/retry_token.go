@@ -71,7 +71,7 @@ func (token RetryToken) producerIn(t *cluster.Topic, c Caller) producer {
 	return producer{id: int64(binary.BigEndian.Uint64(sum[:])), epoch: token.number, avoided: -1}
 }
 
-// repeatTransit allows for a repeat that is slower than its first try, and for the time between the record of a
+// repeatTransit allows for a repeat that is slower than its first try, and for the time between the proposal of a
 // topic's growth and the growth itself.
 const repeatTransit = 2 * time.Second
 

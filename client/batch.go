@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +30,7 @@ func AllFailed(batch []*Message, err error) Failed {
 }
 
 // BatchHandler works on several messages together. It returns those that have failed, or nil if
-// all are done. A queue redelivers only those. A stream also redelivers all that follow the first one.
+// all are done. A queue redelivers only those. For a stream, see [Client.SubscribeBatchInOrder].
 type BatchHandler func(ctx context.Context, batch []*Message) Failed
 
 // forBatches is withDefaults for a subscription with a [BatchHandler].
@@ -125,16 +124,13 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 	for _, m := range batch {
 		m.in.result.start()
 	}
-	given := slices.Clone(batch) // the handler may filter or sort it
-	failed := handler(ctx, given)
+	failed := handler(ctx, slices.Clone(batch)) // the handler may filter or sort its slice
 	returned = true
 	cancelled := errors.Is(context.Cause(ctx), ErrCancelled)
 	// The handler may have returned before it reached the messages that it does not report.
 	unreached := errors.Is(context.Cause(ctx), ErrLost)
-	why := "another job of its batch was stopped"
-	if batch[0].isOfStream() && len(failed) > 0 { // it has reached those before its first failure, if it has kept their order
-		unreached = isReordered(given)
-		why = "another message of its batch has failed"
+	if batch[0].isOfStream() {
+		markUnfinished(batch, failed)
 	}
 	known := 0
 	var errs []error
@@ -152,7 +148,7 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 			m.GiveBack()
 		}
 		if unreached && err == nil && m.in.stopped() == nil {
-			m.decide(verdict{kind: release, delay: interrupted, reason: why})
+			m.decide(verdict{kind: release, delay: interrupted, reason: "another job of its batch was stopped"})
 		}
 		c.conclude(ctx, m, err, o)
 	}
@@ -165,10 +161,22 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 	}
 }
 
-// isReordered reports whether a handler has sorted the messages of one partition by anything but their offsets.
-func isReordered(batch []*Message) bool {
-	batch = slices.DeleteFunc(batch, func(m *Message) bool { return m == nil }) // filters leave nil behind
-	return !slices.IsSortedFunc(batch, func(a, b *Message) int { return cmp.Compare(a.Offset, b.Offset) })
+// markUnfinished is for a stream's batch. If any of its messages has failed, the handler may have stopped there, and the
+// order in which it worked is unknown. So a message without a verdict does not count as done.
+func markUnfinished(batch []*Message, failed Failed) {
+	hasFailed := func(m *Message) bool {
+		_, reported := failed[m]
+		isAcked := m.in.state.Load() == decided && m.in.verdict().kind == accept // only the first verdict counts
+		return reported && !isAcked || m.in.verdict().kind != accept
+	}
+	if !slices.ContainsFunc(batch, hasFailed) {
+		return
+	}
+	for _, m := range batch {
+		if !hasFailed(m) {
+			m.decide(verdict{kind: unfinished})
+		}
+	}
 }
 
 // isVerdict reports whether an error says what becomes of its message.

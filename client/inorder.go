@@ -38,10 +38,11 @@ func (c *Client) SubscribeInOrder(ctx context.Context, topic string, handler Han
 }
 
 // SubscribeBatchInOrder is like [Client.SubscribeInOrder], but passes up to [Options.BatchSize] consecutive messages of
-// one partition to the handler. If the handler reports a failure or a rejection, all later messages of the batch are
-// delivered again, so it can stop at the first one. Messages with a lower offset count as done, so a handler that works
-// in another order or in parallel must report each one that it has not finished, as [AllFailed] does. Each message that
-// it has reported is redelivered alone.
+// one partition to the handler. The handler may work in any order, and may stop at the first failure, because a failure
+// or a rejection makes the whole batch be delivered again. Each message that has failed is then delivered alone.
+//
+// To avoid repeats, call [Message.Ack] for each message that is done. Acknowledged messages at the start of the batch
+// are not delivered again.
 func (c *Client) SubscribeBatchInOrder(ctx context.Context, topic string, handler BatchHandler, options Options) error {
 	o, err := options.forBatches(topic)
 	if err != nil {
@@ -189,6 +190,7 @@ type reader struct {
 
 	laneCount  atomic.Int32
 	membership *membership
+	firstJoin  time.Time   // used only by assigned
 	leaving    atomic.Bool // the last commit is over, so another attempt would only delay the leave
 
 	mu struct {

@@ -51,8 +51,8 @@ func nextBatch(items []laneItem) []laneItem {
 
 // attempt calls the handler once, and returns how many of the first items are finished. ok is false if the lane ends.
 //
-// Nothing after the first failure is finished, even if that failure is a rejection: the handler may have stopped there.
-// If it has continued instead, the later messages must be written again after the retry.
+// Nothing after the first failure is finished, even if the handler has acknowledged it, because the later messages of a key
+// must be written again after the retry.
 func (l *lane) attempt(batch []laneItem) (finished int, ok bool) {
 	clock := l.reader.clock
 	if batch[0].failed && !clock.Until(l.ctx, batch[0].due) {
@@ -87,7 +87,7 @@ func (l *lane) attempt(batch []laneItem) (finished int, ok bool) {
 func (l *lane) prepareRedelivery(item *laneItem, now time.Time) {
 	in := item.message.in
 	said := in.verdict()
-	item.failed = said.kind != accept
+	item.failed = said.kind != accept && said.kind != unfinished
 	if said.kind != release {
 		in.tries--
 	}

@@ -21,14 +21,18 @@ func TestStreamRedeliversAllAfterAFailure(t *testing.T) {
 	bad := client.Reject(errors.New("it is bad"))
 	for _, test := range []struct {
 		name   string
+		acked  string           // in the first batch
 		failed map[string]error // in the first batch
 		want   string           // the later batches, with the attempt of each message
 	}{
-		{"a failure", map[string]error{"b": busy}, "[b2] [c1 d1 e1]"},
-		{"a rejection", map[string]error{"b": bad}, "[c1 d1 e1]"},
-		{"two failures", map[string]error{"a": busy, "d": busy}, "[a2] [b1 c1] [d2] [e1]"},
-		{"a rejection after a failure", map[string]error{"b": busy, "c": bad}, "[b2] [c1] [d1 e1]"},
-		{"a snooze", map[string]error{"d": client.Snooze(time.Millisecond)}, "[d1] [e1]"},
+		{"a failure", "a", map[string]error{"b": busy}, "[b2] [c1 d1 e1]"},
+		{"a rejection", "a", map[string]error{"b": bad}, "[c1 d1 e1]"},
+		{"two failures", "bce", map[string]error{"a": busy, "d": busy}, "[a2] [b1 c1] [d2] [e1]"},
+		{"a rejection after a failure", "ade", map[string]error{"b": busy, "c": bad}, "[b2] [c1] [d1 e1]"},
+		{"a snooze", "abc", map[string]error{"d": client.Snooze(time.Millisecond)}, "[d1] [e1]"},
+		{"a failure without acks", "", map[string]error{"c": busy}, "[a1 b1] [c2] [d1 e1]"},
+		{"a rejection without acks", "", map[string]error{"c": bad}, "[a1 b1] [c1] [d1 e1]"},
+		{"a gap in the acks", "ac", map[string]error{"d": busy}, "[b1 c1] [d2] [e1]"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -43,6 +47,9 @@ func TestStreamRedeliversAllAfterAFailure(t *testing.T) {
 					attempts = append(attempts, fmt.Sprint(string(m.Value), m.Attempt()))
 					if err := test.failed[string(m.Value)]; err != nil && batches == nil {
 						failed[m] = err
+					}
+					if strings.Contains(test.acked, string(m.Value)) {
+						m.Ack()
 					}
 				}
 				batches = append(batches, fmt.Sprint(attempts))

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // prepareGroup does what the options ask for before a member joins its consumer group. It returns the start of the
@@ -71,6 +74,9 @@ const atOldest = -2
 // retention has passed it, the member commits where it really begins. Otherwise the brokers would not know the lag of
 // a member that is stuck at its first message.
 func (r *reader) assigned(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	if !r.outwaitPredecessor(ctx) {
+		return nil, ctx.Err()
+	}
 	// The running poll may hold records from when this member last had these partitions. They must be dropped first.
 	r.mu.Lock()
 	endPoll := r.mu.endPoll
@@ -110,6 +116,19 @@ func (r *reader) assigned(ctx context.Context, offsets map[string]map[int32]kgo.
 		}
 	}
 	return offsets, nil
+}
+
+// outwaitPredecessor delays the start of a static member (KIP-345), and returns false if ctx ends first. Such a member
+// gets its partitions without a rebalance. If the previous process with its instance id is still running, that process
+// learns of it with its next heartbeat, and has another interval for its handlers to return.
+func (r *reader) outwaitPredecessor(ctx context.Context) bool {
+	if r.membership.instanceID == nil {
+		return true
+	}
+	if r.firstJoin.IsZero() {
+		r.firstJoin = time.Now()
+	}
+	return wait.For(ctx, 2*r.membership.heartbeatInterval-time.Since(r.firstJoin))
 }
 
 // commitAsMember sends its own request, because franz-go commits only in partitions that it has begun to read, and not

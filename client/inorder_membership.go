@@ -37,10 +37,11 @@ type membership struct {
 	serverSession time.Duration // replaces sessionTimeout in a group of the consumer protocol
 
 	// OnNewClient sets these.
-	kafka            *kgo.Client
-	instanceID       *string // nil: it is no static member
-	sessionTimeout   time.Duration
-	rebalanceTimeout time.Duration
+	kafka             *kgo.Client
+	instanceID        *string // nil: it is no static member
+	sessionTimeout    time.Duration
+	rebalanceTimeout  time.Duration
+	heartbeatInterval time.Duration
 
 	mu struct {
 		sync.Mutex
@@ -73,6 +74,7 @@ func (m *membership) OnNewClient(kafka *kgo.Client) {
 	m.kafka = kafka
 	m.sessionTimeout, _ = kafka.OptValue(kgo.SessionTimeout).(time.Duration)
 	m.rebalanceTimeout, _ = kafka.OptValue(kgo.RebalanceTimeout).(time.Duration)
+	m.heartbeatInterval, _ = kafka.OptValue(kgo.HeartbeatInterval).(time.Duration)
 	if id, _ := kafka.OptValue(kgo.InstanceID).(string); id != "" {
 		m.instanceID = &id
 	}
@@ -187,8 +189,7 @@ func (m *membership) confirm(sent time.Time, rebalancing bool) {
 
 // sendHeartbeats renews the lease until ctx ends.
 func (m *membership) sendHeartbeats(ctx context.Context) {
-	interval, _ := m.kafka.OptValue(kgo.HeartbeatInterval).(time.Duration)
-	ticker := time.NewTicker(max(min(interval, m.rebalanceTimeout/3), time.Millisecond))
+	ticker := time.NewTicker(max(min(m.heartbeatInterval, m.rebalanceTimeout/3), time.Millisecond))
 	defer ticker.Stop()
 	for {
 		select {

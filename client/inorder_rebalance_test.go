@@ -215,30 +215,74 @@ func TestRolledBackBatchRejectsOnlyItsBadRecord(t *testing.T) {
 	}
 }
 
-func TestSortedBatchSkipsNothingAfterAFailure(t *testing.T) {
+func TestReorderedBatchSkipsNothingAfterAFailure(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*client.Message) client.Failed{
+		"reported": func(m *client.Message) client.Failed { return client.Failed{m: errors.New("the database is busy")} },
+		"nacked": func(m *client.Message) client.Failed {
+			m.Nack(0)
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := fanfoldtest.Start(t)
+			publish(t, b.Client(), "events", "c", "b", "a")
+			var written []string
+			hasFailed := false
+			handler := func(_ context.Context, batch []*client.Message) client.Failed {
+				byValue := func(x, y *client.Message) int { return bytes.Compare(x.Value, y.Value) }
+				for _, m := range slices.SortedFunc(slices.Values(batch), byValue) {
+					if !hasFailed {
+						hasFailed = true
+						return fail(m)
+					}
+					written = append(written, string(m.Value))
+				}
+				return nil
+			}
+			options := client.Options{BatchSize: 3, BatchWait: time.Hour, Backoff: func(int) time.Duration { return time.Millisecond }}
+			stop := work(t, func(ctx context.Context) error {
+				return b.Client().SubscribeBatchInOrder(ctx, "events", handler, options)
+			})
+			b.AwaitCaughtUp("events", "events")
+			stop()
+			if want := []string{"b", "c", "a"}; !slices.Equal(written, want) {
+				t.Errorf("%q are written, want %q", written, want)
+			}
+		})
+	}
+}
+
+func TestStaticMemberStartsAfterItsPredecessorHasStopped(t *testing.T) {
 	t.Parallel()
 	b := fanfoldtest.Start(t)
-	publish(t, b.Client(), "events", "c", "b", "a")
-	written := make(chan string, 8)
-	var hasFailed atomic.Bool
-	handler := func(_ context.Context, batch []*client.Message) client.Failed {
-		slices.SortFunc(batch, func(x, y *client.Message) int { return bytes.Compare(x.Value, y.Value) })
-		for _, m := range batch {
-			if !hasFailed.Swap(true) {
-				return client.Failed{m: errors.New("the database is busy")}
-			}
-			written <- string(m.Value)
-		}
-		return nil
+	publish(t, b.Client(), "events", "a")
+	started := make(chan context.Context, 2)
+	join := func() {
+		c, _ := loggingClient(t, []string{b.Addr()}, kgo.InstanceID("pod-0"), kgo.HeartbeatInterval(2*time.Second))
+		t.Cleanup(func() { must(t, c.Close()) })
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() {
+			_ = c.SubscribeInOrder(ctx, "events", func(ctx context.Context, _ *client.Message) error { // the first member is fenced
+				started <- ctx
+				select {
+				case <-ctx.Done():
+				case <-t.Context().Done():
+				}
+				return nil
+			}, client.Options{Group: "g"})
+		})
+		t.Cleanup(running.Wait)
+		t.Cleanup(cancel)
 	}
-	options := client.Options{BatchSize: 3, Backoff: func(int) time.Duration { return time.Millisecond }}
-	work(t, func(ctx context.Context) error {
-		return b.Client().SubscribeBatchInOrder(ctx, "events", handler, options)
-	})
-	for _, want := range []string{"c", "b", "a"} {
-		if got := <-written; got != want {
-			t.Fatalf("%q is written, want %q", got, want)
-		}
+	join()
+	first := <-started
+	join()
+	<-started
+	if first.Err() == nil {
+		t.Error("the replacement starts while its predecessor's context is valid")
 	}
 }
 

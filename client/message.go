@@ -116,6 +116,8 @@ const (
 
 	acceptIn = kind(queuewire.AcceptIn) // if a transaction commits
 	snooze   = kind(queuewire.Snooze)
+
+	unfinished kind = -1 // another message of its batch has failed; only streams have this kind, so it is never sent
 )
 
 // verdict is what a worker says about a message.

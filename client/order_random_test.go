@@ -239,7 +239,7 @@ func (r *orderRun) start() {
 	r.started++
 	m := &orderMember{run: r, number: r.started, host: r.cluster.ClientHost(uint32(10 + r.started))}
 	m.style = handlerStyle((r.seed + uint64(m.number)) % uint64(handlerStyles))
-	if r.isQueue() && m.style == stopsAtFailure { // a queue takes the rest of the batch for done
+	if r.isQueue() && m.style != singleMessages { // a queue takes the rest of the batch for done
 		m.style = continuesAfterFailure
 	}
 	m.random = rand.New(rand.NewPCG(r.seed, uint64(100+m.number)))
@@ -347,6 +347,7 @@ const (
 	singleMessages handlerStyle = iota
 	stopsAtFailure
 	continuesAfterFailure
+	worksKeyByKey // on a copy of the batch, and stops at a failure
 	handlerStyles // their number
 )
 
@@ -416,13 +417,21 @@ func (m *orderMember) handle(ctx context.Context, batch []*client.Message) clien
 	}
 	m.mu.Unlock()
 	wait.For(ctx, stall)
+	if m.style == worksKeyByKey {
+		batch = slices.SortedStableFunc(slices.Values(batch), func(a, b *client.Message) int { return bytes.Compare(a.Key, b.Key) })
+	}
 	failed := client.Failed{}
 	for _, message := range batch {
-		if err := m.work(call, message); err != nil {
-			failed[message] = err
+		err := m.work(call, message)
+		if err == nil {
 			if m.style == stopsAtFailure {
-				break
+				message.Ack()
 			}
+			continue
+		}
+		failed[message] = err
+		if m.style != continuesAfterFailure {
+			break
 		}
 	}
 	return failed

@@ -245,7 +245,7 @@ func TestBatchesInOrder(t *testing.T) {
 	stop := work(t, func(ctx context.Context) error { return c.SubscribeBatchInOrder(ctx, "events", handler, options) })
 	b.AwaitCaughtUp("events", "sink")
 	stop()
-	// The handler has reversed its batch, so it may have stopped before it reached "a".
+	// The handler has not acknowledged "a", so it may have stopped before it reached that message.
 	if want := []string{"a b c", "a", "b", "c", "d e f", "g"}; !slices.Equal(batches, want) {
 		t.Errorf("the batches are %q, want %q", batches, want)
 	}

@@ -194,7 +194,7 @@ func (f *shareFetchCall) open() bool {
 		return f.refuse(code, "")
 	}
 	if req.ShareSessionEpoch != epochFinal && !f.session.update(f.srv, f.keys, forget) {
-		f.srv.endShareSession(f.session)
+		f.srv.endShareSession(f.conn, f.session)
 		return f.refuse(kerr.InvalidRequest, fmt.Sprintf("a session can read up to %d partitions", queue.MaxPartitions))
 	}
 	f.session.selfPaced.Store(!f.paced)
@@ -289,7 +289,7 @@ func (f *shareFetchCall) acknowledge() {
 		}))
 	}
 	if f.request.ShareSessionEpoch == epochFinal {
-		f.srv.endShareSession(f.session)
+		f.srv.endShareSession(f.conn, f.session)
 	}
 }
 

@@ -132,7 +132,7 @@ func (c *conn) shareAcknowledge(req *kmsg.ShareAcknowledgeRequest, resp *kmsg.Sh
 		queuewire.SetMaxRunning(&resp.UnknownTags, known.MaxRunning())
 	}
 	if req.ShareSessionEpoch == epochFinal {
-		c.srv.endShareSession(session)
+		c.srv.endShareSession(c, session)
 	}
 }
 

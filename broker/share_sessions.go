@@ -235,8 +235,13 @@ func (n *shareSession) turn(out []sharePartitionKey) []sharePartitionKey {
 	return append(append(out, n.mu.partitions[n.mu.next:]...), n.mu.partitions[:n.mu.next]...)
 }
 
-// endShareSession releases the records that a member has acquired in a session.
-func (s *Server) endShareSession(n *shareSession) {
+// endShareSession releases the records that a member has acquired in a session, for a request on connection c. If that is
+// not the session's connection, the member has lost its end of that one, and may still work on its records.
+func (s *Server) endShareSession(c *conn, n *shareSession) {
+	if c != n.conn {
+		s.closeShareSession(n, (*sharehub.Partition).Disconnect)
+		return
+	}
 	s.closeShareSession(n, (*sharehub.Partition).Leave)
 }
 

@@ -44,15 +44,18 @@ func (s *session) finish(c *call) {
 		}
 		return
 	}
-	if c.last {
-		s.broken = false
-	}
 	s.failures = 0
 	switch resp := c.resp.(type) {
 	case *kmsg.ShareFetchResponse:
 		s.fetched(c, resp)
 	case *kmsg.ShareAcknowledgeResponse:
 		s.acknowledged(c, resp)
+	}
+	if c.last {
+		s.broken = false
+		for _, p := range s.partitions() {
+			p.renewNow() // the end of the session has released or shortened the locks that this request renewed
+		}
 	}
 	now := time.Now()
 	s.openSeparate(now)

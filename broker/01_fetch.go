@@ -211,7 +211,9 @@ func (f *fetchCall) readItem(it *fetchItem, unknown error, room int) {
 	}
 	if follows != nil {
 		f.srv.node.fetchedFromFollower(replication.GroupID{Topic: it.topic.ID, Partition: it.number})
-	} else if f.rack() != "" {
+	} else if f.rack() != "" && !it.again {
+		// A client that asks again has not followed the redirect. Java before 3.3.2 does that in a tight loop while its
+		// metadata lists the replica as offline (KAFKA-14379).
 		it.nearest = f.srv.nearestReplica(it.topic, it.number, f.rack(), it.params.offset)
 	}
 	if it.nearest >= 0 {

@@ -281,7 +281,7 @@ func TestFetchFromTheNearestReplica(t *testing.T) {
 	node := newTestNode(t)
 	node.topic("t", 1, nil)
 	node.replica("t", 0).produce(t, "a", "b", "c")
-	c := dial(t, testServer(t, node, Config{}))
+	server := testServer(t, node, Config{})
 	for _, tc := range []struct {
 		rack         string
 		reached      int64
@@ -296,6 +296,7 @@ func TestFetchFromTheNearestReplica(t *testing.T) {
 		{"r2", 2, 2, 2, false},
 		{"r2", 0, 1, -1, true},
 	} {
+		c := dial(t, server)
 		node.follow(2, "r2", tc.reached)
 		req := fetchRequest(12, node, "t", 0)
 		req.MaxWaitMillis, req.Rack = 0, tc.rack
@@ -303,6 +304,26 @@ func TestFetchFromTheNearestReplica(t *testing.T) {
 		p := fetchedPartition(t, c.receive(req, c.send(req)))
 		if p.ErrorCode != 0 || p.PreferredReadReplica != tc.want || len(p.RecordBatches) > 0 != tc.wantsRecords {
 			t.Errorf("%+v: answered %+v", tc, p)
+		}
+	}
+}
+
+func TestLeaderServesAClientThatIgnoresItsRedirect(t *testing.T) {
+	node := newTestNode(t)
+	node.topic("t", 1, nil)
+	node.replica("t", 0).produce(t, "a", "b", "c")
+	node.follow(2, "r2", 3)
+	c := dial(t, testServer(t, node, Config{}))
+	for i, want := range []struct {
+		offset  int64
+		replica int32
+	}{{0, 2}, {0, -1}, {2, 2}, {2, -1}} {
+		req := fetchRequest(12, node, "t", 0)
+		req.Rack = "r2"
+		req.Topics[0].Partitions[0].FetchOffset = want.offset
+		p := fetchedPartition(t, c.receive(req, c.send(req)))
+		if p.PreferredReadReplica != want.replica || len(p.RecordBatches) > 0 != (want.replica < 0) {
+			t.Errorf("fetch %d has the preferred replica %d and %d bytes, want the replica %d", i, p.PreferredReadReplica, len(p.RecordBatches), want.replica)
 		}
 	}
 }

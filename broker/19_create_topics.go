@@ -65,7 +65,8 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 	if req.ValidateOnly {
 		return resp
 	}
-	proposeEach(ctx, c.srv, made, func(i int, err error) {
+	unchanged := func(cmd *cluster.CreateTopic) cluster.Command { return cmd }
+	proposeEach(ctx, c.srv, made, unchanged, func(i int, err error) {
 		out, cmd := &resp.Topics[i], made[i]
 		if err == nil {
 			out.TopicID = cmd.ID

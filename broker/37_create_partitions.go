@@ -8,7 +8,6 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
-	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -53,17 +52,9 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 	if req.ValidateOnly {
 		return resp
 	}
-	var proposals []func()
-	for i, cmd := range made {
-		if cmd == nil {
-			continue
-		}
-		proposals = append(proposals, func() {
-			_, err := c.srv.change(ctx, c.srv.queues.WithGrowthRecord(cmd))
-			fillError(&resp.Topics[i].ErrorCode, &resp.Topics[i].ErrorMessage, err)
-		})
-	}
-	wait.Parallel(proposals, proposalsInParallel)
+	proposeEach(ctx, c.srv, made, c.srv.queues.WithGrowthRecord, func(i int, err error) {
+		fillError(&resp.Topics[i].ErrorCode, &resp.Topics[i].ErrorMessage, err)
+	})
 	placed()
 	for i, cmd := range made {
 		if cmd != nil && resp.Topics[i].ErrorCode == 0 {

@@ -192,17 +192,13 @@ func (s *Server) placeAlone(ctx context.Context) (done func()) {
 const proposalsInParallel = 64
 
 // proposeEach proposes several commands at the same time, and returns the result of each.
-// It skips nil ones.
-func proposeEach[C interface {
-	comparable
-	cluster.Command
-}](ctx context.Context, s *Server, cmds []C, done func(i int, err error)) {
-	var none C
+// It skips nil ones. complete makes the command that is proposed, just before its proposal.
+func proposeEach[C any](ctx context.Context, s *Server, cmds []*C, complete func(*C) cluster.Command, done func(i int, err error)) {
 	var jobs []func()
 	for i, cmd := range cmds {
-		if cmd != none {
+		if cmd != nil {
 			jobs = append(jobs, func() {
-				_, err := s.change(ctx, cmd)
+				_, err := s.change(ctx, complete(cmd))
 				done(i, err)
 			})
 		}

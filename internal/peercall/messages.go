@@ -228,14 +228,16 @@ type PublishRequest struct {
 	Key
 	Headers uint8 // which queue.Headers its records have
 	Batch   []byte
+	// Partitions is the size of the topic for which the batch was made, or 0 if any size will do. Release 0.8 ignores it.
+	Partitions int32
 }
 
 func (q PublishRequest) pack() frame {
-	return frame{key: q.Key, number: int64(q.Headers), body: q.Batch}
+	return frame{key: q.Key, number: int64(q.Partitions)<<8 | int64(q.Headers), body: q.Batch}
 }
 
 func (PublishRequest) unpack(f frame) PublishRequest {
-	return PublishRequest{f.key, uint8(f.number), f.body}
+	return PublishRequest{f.key, uint8(f.number), f.body, int32(f.number >> 8)}
 }
 
 // PublishAnswer answers a PublishRequest.

@@ -99,17 +99,3 @@ func (s *Service) HasGrown(t *cluster.Topic, within time.Duration) bool {
 	millis, err := strconv.ParseInt(recorded.Value, 10, 64)
 	return err == nil && s.host.Now().Sub(time.UnixMilli(millis)) <= within
 }
-
-// staleAfterStall is how long after a stall a node's metadata may still be that from before it.
-const staleAfterStall = 5 * time.Second
-
-// CatchUpAfterStall waits for the current metadata if this node has just stood still. It may have missed a topic's
-// growth, and still have requests whose clients have since repeated them at another node.
-func (s *Service) CatchUpAfterStall(ctx context.Context) error {
-	now := time.Now()
-	if now.Sub(s.host.Stalls.Woke(now)) > staleAfterStall {
-		return nil
-	}
-	_, err := s.CurrentImage(ctx)
-	return err
-}

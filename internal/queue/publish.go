@@ -47,11 +47,10 @@ type Published struct {
 
 // Publish appends a record batch to a partition, whichever node leads it, and returns when it is
 // committed. It never appends the batch twice. After REQUEST_TIMED_OUT the batch may be in the log,
-// and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. has says which
-// headers its records have. The caller must not use the batch again.
-func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, batch []byte, has Headers) (Published, error) {
-	req := peercall.PublishRequest{Key: peercall.Key{Topic: topic, Partition: number}, Headers: uint8(has), Batch: batch}
-	header := [record.HeaderBytes]byte(batch)
+// and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. The caller must not use
+// the batch again.
+func (s *Service) Publish(ctx context.Context, req peercall.PublishRequest) (Published, error) {
+	header := [record.HeaderBytes]byte(req.Batch)
 	end := s.Clock().Now().Add(publishWithin)
 	for failures := 0; ; failures++ {
 		a, err := peercall.AwaitLeaderOnce(ctx, s.peers, peercall.Publish, publishWithin, req, nil)
@@ -64,7 +63,7 @@ func (s *Service) Publish(ctx context.Context, topic [16]byte, number int32, bat
 			return Published{Offset: a.BaseOffset}, err
 		case !errors.Is(err, peercall.ErrNotDone):
 			return Published{}, maybeStored(err)
-		case s.node.Image().TopicByID(topic) == nil:
+		case s.node.Image().TopicByID(req.Topic) == nil:
 			return Published{}, protocol.Errorf(kerr.UnknownTopicID, "the topic was deleted")
 		case s.Clock().Now().After(end) || !peercall.PauseAfter(ctx, failures):
 			return Published{}, protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: %v; try again", err)
@@ -102,6 +101,22 @@ func (s *Service) refuseWrongTime(batch []byte, done func(peercall.PublishAnswer
 	return true
 }
 
+// refuseOutdatedSize reports whether it has refused a batch because its sender has missed that the topic grew. The sender
+// cannot notice that itself, because it may have been frozen, or unable to store metadata.
+func (s *Service) refuseOutdatedSize(req peercall.PublishRequest, done func(peercall.PublishAnswer, error)) bool {
+	if req.Partitions == 0 {
+		return false
+	}
+	t := s.node.Image().TopicByID(req.Topic)
+	if t == nil || len(t.Partitions) <= int(req.Partitions) {
+		return false
+	}
+	refusal := protocol.Errorf(kerr.LeaderNotAvailable,
+		"the message is not stored: the node that received it does not know the topic's new partitions yet; try again, if possible at another node")
+	done(peercall.PublishAnswer{Result: peercall.Encode(nil, refusal)}, nil)
+	return true
+}
+
 // AwaitLeader waits as Publish does until a partition has a leader.
 func (s *Service) AwaitLeader(ctx context.Context, topic [16]byte, number int32) error {
 	if s.HasLeader(topic, number) {
@@ -130,7 +145,7 @@ const (
 )
 
 func (s *Service) answerPublish(req peercall.PublishRequest, r node.Replica, done func(peercall.PublishAnswer, error)) {
-	if s.refuseWrongTime(req.Batch, done) {
+	if s.refuseWrongTime(req.Batch, done) || s.refuseOutdatedSize(req, done) {
 		return
 	}
 	sink := &publishSink{node: s.node, done: done, redrives: Headers(req.Headers)&OriginHeader != 0}
@@ -227,6 +242,11 @@ func (s *publishSink) Redrives() bool { return s.redrives }
 
 // Released does nothing, because the garbage collector frees the batch.
 func (*publishSink) Released(int) {}
+
+// ProducerExpiration returns how long partitions remember an idle producer.
+func (s *Service) ProducerExpiration() time.Duration {
+	return time.Duration(s.host.Settings().ProducerIDExpirationMillis) * time.Millisecond
+}
 
 // MaxMessageBytes returns the max.message.bytes of a topic, or the default if this node does not know the topic.
 func (s *Service) MaxMessageBytes(topic string) int64 {

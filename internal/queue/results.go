@@ -62,7 +62,7 @@ func (s *Service) storeResults(ctx context.Context, k share.Key, records []resul
 		if batch, records, err = results.Batch(q.Topic, k.Partition, records, s.host.Now()); err != nil {
 			return err
 		}
-		if _, err := s.Publish(ctx, t.ID, k.Partition, batch, 0); err != nil {
+		if _, err := s.Publish(ctx, peercall.PublishRequest{Key: peercall.Key{Topic: t.ID, Partition: k.Partition}, Batch: batch}); err != nil {
 			_, cause := protocol.ErrorOf(err)
 			return protocol.Errorf(kerr.LeaderNotAvailable, "topic %s: %s", t.Name, cause)
 		}

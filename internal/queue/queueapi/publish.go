@@ -17,6 +17,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/formats/setting"
+	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/protocol"
@@ -429,5 +430,9 @@ func (p *publishing) send(ctx context.Context, number int32, indexes []int) (non
 	if pooled && len(batch) <= batchBytes {
 		builders.Put(b)
 	}
-	return p.queues.Publish(ctx, p.topic.ID, number, batch, asked)
+	req := peercall.PublishRequest{Key: peercall.Key{Topic: p.topic.ID, Partition: number}, Headers: uint8(asked), Batch: batch}
+	if p.producer != nil {
+		req.Partitions = int32(len(p.topic.Partitions))
+	}
+	return p.queues.Publish(ctx, req)
 }

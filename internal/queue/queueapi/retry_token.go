@@ -16,6 +16,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/queue"
+	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/jobs"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -81,16 +82,18 @@ func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, 
 	if _, err := s.enterWith(c, topic, messages); err != nil {
 		return nil, err
 	}
-	if err := s.queues.CatchUpAfterStall(ctx); err != nil {
-		return nil, errorf(Unavailable, "read the current metadata: %v; try again", err)
-	}
 	t, err := s.topicOf(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
 	isRepeat := age != nil
-	if isRepeat && s.queues.HasGrown(t, *age+repeatTransit) {
-		return nil, errorf(Conflict, "the publish is not repeated, because a job could run twice: partitions were added to topic %q around the first attempt, or since", topic)
+	if isRepeat {
+		err = s.checkRepeat(t, *age+repeatTransit)
+	} else {
+		err = s.checkFirstTry(t)
+	}
+	if err != nil {
+		return nil, err
 	}
 	from := token.producerIn(t, c)
 	// A repeat must choose the same partition, and the next token chooses the next one.
@@ -100,6 +103,36 @@ func (s *Service) PublishWithToken(ctx context.Context, c Caller, topic string, 
 	}
 	from.reader = func(ctx context.Context) jobs.Node { return s.Cluster(ctx, Itself(c.Listener)) }
 	return s.publishAll(ctx, &publishing{topic: t, messages: messages, producer: &from}, withoutKey, (*publishing).sendWithToken)
+}
+
+// checkRepeat refuses a repeat if the partitions might not recognize a first try that is up to age old.
+func (s *Service) checkRepeat(t *cluster.Topic, age time.Duration) error {
+	const refusal = "the publish is not repeated, because a job could run twice: "
+	if s.queues.HasGrown(t, age) {
+		return errorf(Conflict, refusal+"partitions were added to topic %q around the first attempt, or since", t.Name)
+	}
+	mirror, _ := catalog.MirrorState(s.queues.Image(), t.Name)
+	if mirror.Promoted() && s.queues.WallClock().Now().Sub(time.UnixMilli(mirror.PromotedMillis)) <= age {
+		return errorf(Conflict, refusal+"topic %q was a mirror at the first attempt, which may have been copied from its source", t.Name)
+	}
+	if kept := s.queues.ProducerExpiration(); age >= kept {
+		return errorf(Conflict, refusal+"retry tokens are kept for %v (producer.id.expiration.ms)", kept)
+	}
+	return nil
+}
+
+// backlogAfterStall is how long after a stall a node may still read requests that were sent during it.
+const backlogAfterStall = 5 * time.Second
+
+// checkFirstTry refuses a request that may have waited in a frozen node while the topic grew. Its client may have
+// repeated it at another node before that growth.
+func (s *Service) checkFirstTry(t *cluster.Topic) error {
+	now := time.Now()
+	stalls := s.queues.Clock()
+	if now.Sub(stalls.Woke(now)) <= backlogAfterStall && s.queues.HasGrown(t, stalls.Total(now)+backlogAfterStall+repeatTransit) {
+		return errorf(Unavailable, "the message is not stored: partitions were added to topic %q while this node was frozen; try again", t.Name)
+	}
+	return nil
 }
 
 // sendWithToken sends all messages of one partition as one batch.
@@ -124,7 +157,7 @@ const tokenChecksumLevel = 16
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// tokenSequence returns the base sequence of a token's batch: a checksum of its keys and values, or 0 below
+// tokenSequence returns the base sequence of a token's batch: a checksum of its keys, values and ids, or 0 below
 // tokenChecksumLevel. Partitions store the sequence, so the checksum must never change.
 func (p *publishing) tokenSequence(indexes []int) int32 {
 	if p.queues.Image().FeatureLevel() < tokenChecksumLevel {
@@ -135,6 +168,9 @@ func (p *publishing) tokenSequence(indexes []int) int32 {
 		m := &p.messages[index]
 		sum = addToChecksum(sum, m.Key)
 		sum = addToChecksum(sum, m.Value)
+		if m.ID != nil {
+			sum = addToChecksum(sum, m.ID)
+		}
 	}
 	return int32(sum>>2) + 1 // never 0, and the batch's sequences do not wrap around
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -97,6 +98,7 @@ func TestTokenRemembersDeletedMessages(t *testing.T) {
 				s.T.Errorf("the message is job %s, and its repeat is %s", first.Job, again.Job)
 			}
 			s.publishWithToken(1, "", 0, `{"key":"a","value":"other"}`, http.StatusConflict)
+			s.publishWithToken(1, "", 0, `{"key":"a","value":"bc","id":"other"}`, http.StatusConflict)
 			s.publishWithToken(1, "", 0, `{"key":"ab","value":"c"}`, http.StatusConflict)
 			s.publishWithToken(1, "", 0, `{"value":"a"},{"key":"bc","value":""}`, http.StatusConflict)
 			s.losePower()
@@ -105,16 +107,21 @@ func TestTokenRemembersDeletedMessages(t *testing.T) {
 	})
 }
 
+// addPartition gives the queue its fourth partition.
+func (s *apiRig) addPartition() {
+	kafka := s.Connect()
+	defer kafka.Close()
+	added, err := kafka.Admin.UpdatePartitions(s.T.Context(), 4, "q")
+	s.Must(cmp.Or(err, added.Error()))
+}
+
 // With more partitions, a repeat could go to a partition that does not know the first try.
 func TestRepeatIsRefusedAfterPartitionsWereAdded(t *testing.T) {
 	withAPI(t, 3, `{"partitions":3}`, func(s *apiRig) {
 		const message = `{"value":"a"}`
 		began := time.Now()
 		s.publishWithToken(1, "", 0, message, http.StatusOK)
-		kafka := s.Connect()
-		added, err := kafka.Admin.UpdatePartitions(s.T.Context(), 4, "q")
-		s.Must(cmp.Or(err, added.Error()))
-		kafka.Close()
+		s.addPartition()
 		s.losePower()
 		for node := range s.Nodes {
 			age := time.Since(began).Milliseconds()
@@ -132,6 +139,45 @@ func TestRepeatIsRefusedAfterPartitionsWereAdded(t *testing.T) {
 		s.want(1, "DELETE /v1/queues/q", "", http.StatusOK)
 		s.want(1, "PUT /v1/queues/q", "{}", http.StatusCreated)
 		s.publishWithToken(1, fmt.Sprintf("?repeat=%dms", time.Since(began).Milliseconds()), 1, message, http.StatusConflict)
+	})
+}
+
+func TestNodeThatHasMissedAddedPartitionsStoresNoToken(t *testing.T) {
+	withAPI(t, 3, `{"partitions":3}`, func(s *apiRig) {
+		const message = `{"value":"a"}`
+		s.Node(3).Disk().FailMetadata(syscall.ENOSPC)
+		s.want(1, "PUT /v1/queues/other", "{}", http.StatusCreated)
+		s.Pass(20 * time.Second)
+		s.publishWithToken(3, "", 0, message, http.StatusOK) // its metadata is old, but that of the topic is not
+		s.addPartition()
+		s.Pass(time.Minute)
+		s.publishWithToken(3, "", 1, message, http.StatusServiceUnavailable)
+		s.publishWithToken(1, "?repeat=1s", 1, message, http.StatusOK)
+		s.publishWithToken(3, "?repeat=2s", 1, message, http.StatusServiceUnavailable)
+		if ready := s.want(1, "GET /v1/queues/q", "", http.StatusOK).Ready; ready != 2 {
+			t.Errorf("%d jobs are ready, want 2", ready)
+		}
+	})
+}
+
+func TestFirstTryThatWaitedInAFrozenNodeIsNotStoredAfterGrowth(t *testing.T) {
+	withAPI(t, 3, `{"partitions":3}`, func(s *apiRig) {
+		const message = `{"value":"a"}`
+		frozen := time.Now()
+		s.publishWithToken(1, "?repeat=3s", 0, message, http.StatusOK)
+		s.addPartition()
+		s.Pass(20 * time.Second)
+		s.Node(3).Queues().Clock().Beat(frozen) // as if the process had not run since
+		s.publishWithToken(3, "", 0, message, http.StatusServiceUnavailable)
+		s.Pass(10 * time.Second)
+		s.publishWithToken(3, "", 1, message, http.StatusOK)
+	})
+}
+
+func TestRepeatIsRefusedOnceItsTokenMayHaveExpired(t *testing.T) {
+	withAPI(t, 1, `{}`, func(s *apiRig) {
+		s.publishWithToken(1, "?repeat=23h", 0, `{"value":"a"}`, http.StatusOK)
+		s.publishWithToken(1, "?repeat=24h", 0, `{"value":"a"}`, http.StatusConflict)
 	})
 }
 

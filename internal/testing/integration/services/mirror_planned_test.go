@@ -14,6 +14,8 @@ import (
 	"github.com/fanfold/fanfold/internal/files/declared"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/mirror"
+	"github.com/fanfold/fanfold/internal/testing/httpwire"
+	"github.com/fanfold/fanfold/internal/testing/simtest/simrig"
 )
 
 func (r *mirrorRig) holdSource() { must(r.t, backup.Hold(r.t.Context(), r.source.Client)) }
@@ -146,5 +148,31 @@ func TestPromotedScheduleWaitsForItsCopiedJob(t *testing.T) {
 			}
 			settleNext(r.target, "ack", "")
 		}
+	})
+}
+
+// The copy has none of the source's retry tokens.
+func TestPromotedTopicRefusesARepeatOfAnEarlierPublish(t *testing.T) {
+	withMirrors(t, 1, func(t *testing.T, r *mirrorRig) {
+		publish := func(to *simrig.Rig, query string, want int) {
+			t.Helper()
+			api := to.NewHTTPClient(2)
+			defer api.Close()
+			var response httpwire.Answer
+			status, err := api.Call(t.Context(), 1, http.MethodPost, "/v1/topics/jobs/messages"+query, []byte("a"), &response, "Fanfold-Retry-Token", "0123456789abcdef.0")
+			if err != nil || status != want {
+				t.Errorf("publish%s: status %d, %v, %+v; want %d", query, status, err, response, want)
+			}
+		}
+		r.source.CreateTopic("jobs", 1)
+		r.run(r.config())
+		began := time.Now()
+		publish(r.source, "", http.StatusOK)
+		r.awaitSame("jobs", 1)
+		_, err := r.promote(r.config(), mirror.PromoteOptions{}, "*")
+		must(t, err)
+		r.target.Pass(10 * time.Second)
+		publish(r.target, fmt.Sprintf("?repeat=%dms", time.Since(began).Milliseconds()), http.StatusConflict)
+		publish(r.target, "?repeat=1s", http.StatusOK)
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/queue/queueapi"
 	"github.com/fanfold/fanfold/internal/server"
@@ -134,7 +135,7 @@ func TestReadOfUndecodableBatch(t *testing.T) {
 	const checksumAt, attributesAt = 17, 21
 	batch[attributesAt+1] |= byte(record.Gzip)
 	binary.BigEndian.PutUint32(batch[checksumAt:], crc32.Checksum(batch[attributesAt:], crc32.MakeTable(crc32.Castagnoli)))
-	_, err = s.Broker.Queues(queue.Internal{}).Publish(t.Context(), s.Node.Image().Topic(q.Topic).ID, 0, batch, 0)
+	_, err = s.Broker.Queues(queue.Internal{}).Publish(t.Context(), peercall.PublishRequest{Key: peercall.Key{Topic: s.Node.Image().Topic(q.Topic).ID}, Batch: batch})
 	must(t, err)
 	_, err = s.Admin.Read(t.Context(), anybody, q.Topic, 0, 0, 1)
 	wantKind(t, err, queueapi.Conflict)

@@ -10,7 +10,8 @@
 // has ended. A start lets one job begin, and then counts against the rate for the length of its
 // window. A leader may use its permits for [Validity] after it has asked for them. With each request
 // it says what it has used, and gives back what it does not need. Leaders that get nothing wait in a
-// line, and the others leave a share for them.
+// line, and the others leave a share for them. The start of a job that its worker returns without
+// running it is refunded ([Refund]).
 //
 // # Ids
 //
@@ -26,7 +27,7 @@
 //     as their jobs may run without a stored lock.
 //   - A start counts from when it is granted until one window after it is reported as used. One that
 //     is not reported in time counts as used at the end of its validity. So no period of the window's
-//     length has more starts than the limit.
+//     length has more starts than the limit, apart from refunded ones.
 //
 // # The topic
 //

@@ -66,7 +66,10 @@ func (g *group) grant(now int64, who Holder, u *Use, l Limit) Grant {
 	}
 	for _, w := range ahead { // each is left an equal share, if it wants that much
 		free.slots -= max(0, min(w.want.slots, max(1, l.Concurrency/leaders))-g.permitsOf(w.Holder, u.Key).slots)
-		free.starts -= min(w.want.starts, max(1, l.Rate/leaders))
+		// A leader that was told to wait for the next expiry would leave a refunded start unused until then.
+		if w.until <= now+(longestWait+placeKept).Milliseconds() {
+			free.starts -= min(w.want.starts, max(1, l.Rate/leaders))
+		}
 	}
 	grant := Grant{
 		Slots:  max(0, min(max(u.Slots, u.WantSlots), free.slots)),

@@ -46,6 +46,8 @@ type group struct {
 	starts  [2]window        // of the whole queue, and of keys
 	lines   map[uint64][]waiter
 	ids     map[[16]byte]*ids // by topic
+
+	refunded map[Holder]refunded
 }
 
 // New makes a machine for an empty partition.
@@ -57,7 +59,7 @@ func (m *Machine) group(name string) *group {
 	if g == nil {
 		g = &group{
 			name: name, holders: map[Holder]*holding{}, held: map[uint64]total{}, lines: map[uint64][]waiter{}, ids: map[[16]byte]*ids{},
-			starts: [2]window{{kind: kindQueueStarts}, {kind: kindKeyStarts}},
+			starts: [2]window{{kind: kindQueueStarts}, {kind: kindKeyStarts}}, refunded: map[Holder]refunded{},
 		}
 		m.groups[name] = g
 	}

@@ -32,6 +32,9 @@ type Request struct {
 	// know their locks. It is 0 if all locks are stored and the leader delivers no more.
 	Linger time.Duration
 	Uses   []Use // for WholeQueue first, and for each key; what is left out is given back
+	// Refunds are for jobs that this or an earlier request has reported as started.
+	Refunds []Refund
+	Sent    int64 // in Unix milliseconds by the leader's clock; it is set only with Refunds
 }
 
 // Use is the part of a Request for one key.
@@ -101,6 +104,7 @@ func (m *Machine) Ask(now time.Time, t machine.Token, r *Request, out *machine.E
 		}
 	}
 	g.noteStarts(ms, started, out)
+	g.refund(ms, r)
 	g.set(r.Holder, nil)
 	grants, renewed := make([]Grant, len(r.Uses)), false
 	for i, u := range r.Uses {
@@ -191,6 +195,7 @@ func (g *group) expire(now int64, l *Limits, out *machine.Effects) {
 	}
 	g.starts[0].expire(g.name, now, l.Queue, out)
 	g.starts[1].expire(g.name, now, l.Key, out)
+	g.forgetRefunds(now, l)
 }
 
 // patienceFor returns for how many milliseconds a silent leader may still report that it has not used its starts. They

@@ -10,7 +10,8 @@ import (
 //
 //	ask    call, group, topic id, partition, session, epoch, number, linger,
 //	       (concurrency, rate, per) of the queue and of keys,
-//	       list of (key, running, started, slots, starts, wanted slots, wanted starts, waits)
+//	       list of (key, running, started, slots, starts, wanted slots, wanted starts, waits),
+//	       only with refunds: sent, list of (key, jobs, age); Fanfold 0.8 ignores these fields
 //	       answer: list of (slots, starts, wait, rate)
 //	claim  call, group, topic id, window, list of (id, partition, offset, timestamp)
 //	       answer: list of (partition, offset)
@@ -34,6 +35,12 @@ func (r *Request) Encode(call byte) []byte {
 	for _, u := range r.Uses {
 		b = appendInts(binary.BigEndian.AppendUint64(b, u.Key), u.Running, u.Started, u.Slots, u.Starts, u.WantSlots, u.WantStarts, flag(u.Waits))
 	}
+	if len(r.Refunds) > 0 {
+		b = appendInts(b, r.Sent, int64(len(r.Refunds)))
+	}
+	for _, f := range r.Refunds {
+		b = appendInts(binary.BigEndian.AppendUint64(b, f.Key), f.Jobs, f.Age.Milliseconds())
+	}
 	return b
 }
 
@@ -46,6 +53,13 @@ func ParseRequest(b []byte) (*Request, error) {
 	req.Uses = make([]Use, r.count(15))
 	for i := range req.Uses {
 		req.Uses[i] = Use{r.Uint64(), r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint() != 0}
+	}
+	if len(r.Rest) > 0 {
+		req.Sent = r.Varint()
+		req.Refunds = make([]Refund, r.count(10))
+	}
+	for i := range req.Refunds {
+		req.Refunds[i] = Refund{r.Uint64(), r.Varint(), r.duration()}
 	}
 	return req, r.Err
 }

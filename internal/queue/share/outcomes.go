@@ -22,7 +22,7 @@ type rule struct {
 	backoff bool
 	losses  lossChange
 	inPlace bool // a snoozed record does not go behind the others
-	untried bool // the job has not run, so the history has no entry
+	untried bool // the job has not run, so the history has no entry, and its rate permit is refunded
 }
 
 // fate is what becomes of the record.
@@ -153,6 +153,9 @@ func (p *Partition) endAttempt(first, last int64, v Verdict, o *Options) {
 		row := &rules[v]
 		if v == WorkerLost && p.forgives(r) {
 			row = &rules[forgivenLoss]
+		}
+		if row.untried {
+			p.noteUnstarted(s)
 		}
 		p.account(s, row, o)
 		if row.fate == deadLettered {

@@ -130,6 +130,7 @@ type Partition struct {
 	expiries    *expiries    // nil: no record expires
 	length      *length      // nil: any number of records may wait
 	runningKeys *runningKeys // nil without Config.KeyLimits
+	unstarted   []Unstarted  // for the next TakeUnstarted
 
 	historyBytes int64 // of all runs and pages
 	historyLimit int64 // see LimitHistories

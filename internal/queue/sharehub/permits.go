@@ -33,11 +33,7 @@ type permit struct {
 	started       int64     // since the last request
 	want          int64     // how many more jobs the waiting fetches would take
 	used          time.Time // when a job last started or was about to, or more was granted
-	// unsent is how many starts the limiter has counted for jobs that no worker has got. They can be used again
-	// until unsentUntil, because the limiter counts each start for a margin longer than the rate's period.
-	unsent      int64
-	unsentUntil time.Time
-	capped      bool // the last grant for a waiting fetch was less than it wanted
+	capped        bool      // the last grant for a waiting fetch was less than it wanted
 }
 
 // permits is the state of a partition whose group has limits, or has had some. Partition.mu guards it.
@@ -47,6 +43,9 @@ type permits struct {
 	keys   map[uint64]*permit
 	until  time.Time // when the permits lapse
 	began  time.Time
+
+	configured time.Time         // when limits last changed
+	unstarted  []share.Unstarted // the next request reports them
 
 	retry  time.Time // the limiter has refused the queue's permits until then
 	byRate bool      // because of the rate
@@ -102,12 +101,11 @@ func (p *Partition) configureLimits(limits limiter.Limits) {
 		l.resume = append(l.resume, r.key)
 	}
 	for key, k := range l.keys {
-		k.unsent = 0
 		if l.resume, k.want = append(l.resume, key), 0; !limits.Key.On() {
 			k.running = 0
 		}
 	}
-	l.queue.unsent = 0
+	l.configured = p.hub.now()
 	l.limits, l.until, l.retry, l.wanted, l.queue.want, l.due = limits, time.Time{}, time.Time{}, 0, 0, true
 }
 
@@ -145,25 +143,16 @@ func (l *permits) spare(k *permit, limit limiter.Limit) int64 {
 		n = slots - k.running
 	}
 	if limit.Rate > 0 {
-		n = min(n, starts+k.unsentAt(l.now))
+		n = min(n, starts)
 	}
 	return max(n, 0)
-}
-
-func (k *permit) unsentAt(now time.Time) int64 {
-	if now.Before(k.unsentUntil) {
-		return k.unsent
-	}
-	return 0
 }
 
 // start uses the permits for n jobs.
 func (l *permits) start(k *permit, limit limiter.Limit, n int64) {
 	if limit.Rate > 0 {
-		again := min(n, k.unsentAt(l.now))
-		k.unsent -= again
-		k.starts -= n - again
-		k.started += n - again
+		k.starts -= n
+		k.started += n
 	}
 	k.used, l.changed, l.stored, l.promised = l.now, true, false, time.Time{}
 }
@@ -319,8 +308,8 @@ func (p *Partition) delivered(f *Fetch, deliveries []share.Delivery) (at time.Ti
 }
 
 // fitting estimates how many jobs fit into a lease's response, starting with the batches of k. Compressed jobs that
-// turn out not to fit are released, but have already counted against the rate limit. So under a rate limit, they are
-// assumed to be as large as the previous jobs, or fewBytes at first. The caller holds mu.
+// turn out not to fit are released, but count against the rate limit until their refund. So under a rate limit, they
+// are assumed to be as large as the previous jobs, or fewBytes at first. The caller holds mu.
 func (p *Partition) fitting(f *Fetch, k *logScan) int64 {
 	limits := &p.mu.config.Limits
 	if !f.lease || !k.compressed || limits.Queue.Rate == 0 && limits.Key.Rate == 0 {
@@ -357,34 +346,30 @@ func (p *Partition) TooLate(taken *Taken) bool {
 	case l.slowSince.IsZero():
 		l.slowSince = now
 	}
-	late := taken.at.Before(l.slowSince)
-	if late && p.mu.gone == nil && p.mu.share != nil {
-		p.keepStarts(taken.Deliveries, now.Sub(taken.at))
-	}
-	return late
+	return taken.at.Before(l.slowSince)
 }
 
-// keepStarts refunds the rate permits of jobs that are released unsent, for each rate limit whose margin has not
-// passed. Otherwise a brief delay under a per-second limit would also waste permits of a per-day limit. The caller
-// holds mu.
-func (p *Partition) keepStarts(deliveries []share.Delivery, age time.Duration) {
-	l, now := p.mu.permits, p.hub.now()
-	keep := func(key uint64) {
-		if limit := l.limits.Of(key); limit.Rate > 0 && age < limit.Margin() {
-			k := l.of(key)
-			k.unsent = k.unsentAt(now) + 1
-			k.unsentUntil = now.Add(limit.Margin() - age)
-			l.resume = append(l.resume, key)
+// reportRefunds adds the jobs that were returned unstarted to a request. It ends the refusals of their keys, because
+// the limiter now has permits for them. The caller holds mu.
+func (p *Partition) reportRefunds(l *permits, r *limiter.Request) {
+	refund := func(key uint64, u share.Unstarted) {
+		if l.limits.Of(key).Rate > 0 {
+			r.Refunds = append(r.Refunds, limiter.Refund{Key: key, Jobs: u.Records, Age: l.now.Sub(u.Acquired)})
 		}
 	}
-	for _, d := range deliveries {
-		for offset := d.First; offset <= d.Last; offset++ {
-			keep(limiter.WholeQueue)
-			if key, _, ok := p.mu.share.KeyAt(offset); ok && key != 0 {
-				keep(key)
-			}
+	for _, u := range l.unstarted {
+		if u.Acquired.Before(l.configured) { // these jobs may have been delivered without permits
+			continue
+		}
+		r.Sent = p.hub.Wall().UnixMilli()
+		refund(limiter.WholeQueue, u)
+		l.retry = time.Time{}
+		if u.Key != 0 {
+			refund(u.Key, u)
+			p.mu.share.ResumeKey(u.Key)
 		}
 	}
+	l.unstarted = nil
 }
 
 // resumeKeys resumes the held keys whose jobs have ended or whose retry time has come. The caller holds mu.

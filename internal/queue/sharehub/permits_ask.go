@@ -27,6 +27,8 @@ const (
 
 // askPermits sends a request to the limiter if one is due. The caller holds mu.
 func (p *Partition) askPermits(l *permits) {
+	l.unstarted = append(l.unstarted, p.mu.share.TakeUnstarted()...)
+	l.due = l.due || len(l.unstarted) > 0
 	if l.asking || !l.due && !l.changed {
 		return
 	}
@@ -47,6 +49,7 @@ func (p *Partition) askPermits(l *permits) {
 		r.Linger, l.until = 0, time.Time{}
 	}
 	l.now, l.queue.running = now, p.mu.share.Running()
+	p.reportRefunds(l, r)
 	l.report(r, limiter.WholeQueue, &l.queue)
 	for key, k := range l.keys {
 		if !l.report(r, key, k) {
@@ -101,7 +104,7 @@ func (l *permits) report(r *limiter.Request, key uint64, k *permit) (added bool)
 		}
 	}
 	if k.started = 0; u == (limiter.Use{Key: key}) {
-		return k.running > 0 || k.unsentAt(l.now) > 0
+		return k.running > 0
 	}
 	r.Uses = append(r.Uses, u)
 	return true
@@ -161,7 +164,7 @@ func (p *Partition) endWait(key uint64, k *permit, g limiter.Grant) {
 		return
 	}
 	l.wanted--
-	if g.Wait == 0 || l.spare(k, l.limits.Key) > 0 { // it may have got back a start meanwhile
+	if g.Wait == 0 {
 		l.resume = append(l.resume, key)
 		return
 	}

@@ -145,3 +145,45 @@ func TestIDsAreKeptForAPartitionThatIsReadLate(t *testing.T) {
 		s.take(stays, "wait=5s", 0)
 	})
 }
+
+func TestUnstartedJobGetsItsRatePermitBack(t *testing.T) {
+	for _, limit := range []string{"rate", "key_rate"} {
+		t.Run(limit, func(t *testing.T) {
+			withAPI(t, 3, fmt.Sprintf(`{"partitions":2,"visibility":"1h","backoff":"0s",%q:"2/1h"}`, limit), func(s *apiRig) {
+				for range 4 {
+					s.publish(1, "key=k&partition=0", "job")
+				}
+				s.settle(1, "ack", s.take(1, "wait=5s", 1)[0], "", http.StatusOK)
+				s.Pass(20 * time.Minute)
+				j := s.take(1, "wait=5s", 1)[0]
+				// This partition waits for the rate too, and must not keep the refunded permit unused.
+				s.publish(1, "key=k&partition=1", "job")
+				for _, node := range []int32{1, 2, 3} {
+					s.take(node, "wait=5s", 0)
+					s.settle(node, "nack", j, `,"not_started":true`, http.StatusOK)
+					j = s.take(node, "max=9&wait=1s", 1)[0]
+				}
+				s.settle(1, "nack", j, "", http.StatusOK) // this attempt has started
+				s.take(1, "wait=5s", 0)
+				s.Pass(45 * time.Minute) // only the first start has expired
+				s.take(1, "max=9&wait=5s", 1)
+				s.take(1, "wait=5s", 0)
+			})
+		})
+	}
+}
+
+func TestJobFromBeforeTheRateLimitHasNoPermitToRefund(t *testing.T) {
+	withAPI(t, 1, `{"partitions":1}`, func(s *apiRig) {
+		for range 3 {
+			s.publish(1, "", "job")
+		}
+		early := s.take(1, "", 1)[0]
+		s.Pass(time.Second)
+		s.want(1, "PUT /v1/queues/q", `{"rate":"1/1h"}`, http.StatusOK)
+		s.Pass(time.Second)
+		s.take(1, "max=9&wait=1s", 1)
+		s.settle(1, "nack", early, `,"not_started":true`, http.StatusOK)
+		s.take(1, "wait=5s", 0)
+	})
+}

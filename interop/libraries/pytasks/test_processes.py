@@ -1,5 +1,7 @@
 """`python -m fanfold worker`, with the failures that other systems' process pools are known for."""
 
+import fcntl
+import json
 import os
 import re
 import shutil
@@ -8,7 +10,9 @@ import socket
 import ssl
 import subprocess
 import sys
+import termios
 import time
+from pathlib import Path
 
 from fanfold import Fanfold, Message
 from rig import BINARY, Rig, is_running
@@ -179,6 +183,12 @@ async def hang_in_thread():
     await asyncio.to_thread(wait_for, "never")
 
 @tasks.task(queue="q")
+def convert():
+    tool = subprocess.Popen(["sleep", "300"])
+    note("convert", pid=tool.pid)
+    raise OSError(f"the tool has exited with status {tool.wait()}")
+
+@tasks.task(queue="q")
 def spawn():
     note("spawn", pid=subprocess.Popen(["sleep", "300"]).pid, child=os.getpid())
     freeze()
@@ -215,6 +225,33 @@ web.teardown_appcontext(lambda _: crash())
 web.app_context().push()
 """
 
+CRASH_BEFORE_TASK = """
+import json
+
+def loads(text, decode=json.loads):
+    if "crashes the decoder" in str(text):
+        note("decoder")
+        crash()
+    return decode(text)
+
+def middleware(job, call_next):
+    note("middleware")
+    crash()
+
+json.loads = loads
+tasks = Tasks(Fanfold(os.environ["QUEUE_URL"]), middleware=[middleware])
+tasks.task(queue="q", name="quick")(lambda: None)
+"""
+
+LOCK_ON_IMPORT = "import fcntl; lock = open('lock', 'w'); fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)"
+
+
+def has_unread_job(pid):
+    """Looks into the pipe through which a stopped child gets its jobs, without reading from it."""
+    arguments = re.search(rb"_FANFOLD_PARENT_SOCKET=([^\0]*)", Path(f"/proc/{pid}/environ").read_bytes())[1]
+    with open(f"/proc/{pid}/fd/{json.loads(arguments)['orders']}", "rb") as pipe:
+        return any(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)))
+
 
 class Processes(Rig):
     def setUp(self):
@@ -224,11 +261,10 @@ class Processes(Rig):
     def worker(self, flags="", application="app:tasks"):
         return self.start("-m", "fanfold", "worker", application, *flags.split())
 
-    def worker_with(self, constant):
-        """Shortens one of the pool's times."""
-        program = (
-            f"import runpy, fanfold._pool\nfanfold._pool.{constant}\nrunpy.run_module('fanfold', run_name='__main__')"
-        )
+    def worker_with(self, constant, module="_pool"):
+        """Changes one of the library's times."""
+        change = f"import runpy, fanfold.{module}\nfanfold.{module}.{constant}"
+        program = f"{change}\nrunpy.run_module('fanfold', run_name='__main__')"
         return self.start("-c", program, "worker", "app:tasks")
 
     def enqueue(self, task, queue="q", **arguments):
@@ -369,6 +405,17 @@ class Stopping(Processes):
         self.stop(worker)
         self.assertEqual(self.client.job(job).history.attempts[-1].outcome, "interrupted")
 
+    def test_a_failure_just_before_the_signal_is_not_logged_as_an_error(self):
+        job = self.enqueue("convert")
+        worker = self.worker_with("SIGNALS_APART = 60", "_leases")
+        [tool] = self.events("convert")
+        os.kill(tool["pid"], signal.SIGTERM)  # a service manager signals all processes, in any order
+        self.await_end_of(tool)
+        self.stop(worker)
+        self.assertEqual(self.client.job(job).history.attempts[-1].outcome, "interrupted")
+        self.assertNotIn("ERROR", self.log())
+        self.assertIn("the tool has exited", self.log())
+
     def test_a_second_signal_ends_the_children(self):
         self.enqueue("freeze")
         worker = self.worker()
@@ -462,6 +509,36 @@ class Crashing(Processes):
         self.broker.await_success("other")
         self.assertEqual(len(self.events("hold")), 1)
         self.stop(worker)
+
+    def spares_a_job_that_a_dying_child_has_not_read(self, flags, text):
+        self.client.declare("q", max_deliveries=1, visibility=3600)
+        self.enqueue("quick")
+        self.worker(flags)
+        [idle] = self.events("quick")
+        self.broker.await_success("q")
+        os.kill(idle["pid"], signal.SIGSTOP)
+        job = self.enqueue("echo", text=text)
+        # If the child has been found frozen first, the job goes straight to a new child.
+        self.soon(lambda: has_unread_job(idle["pid"]) or self.client.job(job).state == "finished")
+        os.kill(idle["pid"], signal.SIGKILL)
+        self.broker.await_success("q")
+        self.assertNotIn("ERROR", self.log())
+
+    def test_a_job_that_is_sent_to_a_dying_child_uses_no_attempt(self):
+        self.spares_a_job_that_a_dying_child_has_not_read("", "short")
+
+    def test_a_large_job_that_is_sent_to_a_dying_shared_child_returns_at_once(self):
+        self.spares_a_job_that_a_dying_child_has_not_read("--concurrency 2", "more than a pipe holds" * 10_000)
+
+    def test_a_crash_before_the_task_counts(self):
+        self.write("app.py", APPLICATION + CRASH_BEFORE_TASK)
+        self.client.declare("q", max_deliveries=1)
+        self.enqueue("echo", text="crashes the decoder")
+        self.enqueue("quick")
+        self.worker()
+        for letter in self.broker.dead_letters("q", 2):
+            self.assertIn("SIGKILL", letter.reason)
+        self.assertEqual([len(self.events(name)) for name in ("decoder", "middleware")], [1, 1])
 
     def test_a_fork_exits_with_its_own_status(self):
         for status in (0, 1, 3):
@@ -862,26 +939,14 @@ class Pooling(Processes):
         crashed = {event["pid"] for event in self.events("crash", 3)}
         self.assertEqual(crashed & {self.events("quick")[0]["pid"]}, set())
 
-    def test_after_a_slow_start_a_spare_process_is_kept(self):
-        self.write("app.py", APPLICATION + "time.sleep(1)")
-        self.client.declare("q", max_running_time=5, max_deliveries=1)  # so a job waits for half a second
+    def test_a_job_that_cannot_wait_for_a_slow_import_keeps_its_attempt_and_its_rate_permit(self):
+        self.write("app.py", APPLICATION + "time.sleep(1.5)")
         self.enqueue("hold", "other")
+        self.client.declare("q", rate="1/1h", max_running_time=5, max_deliveries=1)  # so a job waits for half a second
         self.worker()
         self.events("hold")
         self.enqueue("quick")
-        self.events("quick")
-        self.enqueue("crash")
-        self.events("crash")
-        self.await_log("has started", 3)  # although no job waits
-
-    def test_a_job_waits_for_a_slow_import_and_keeps_its_rate_permit(self):
-        self.write("app.py", APPLICATION + "time.sleep(1.5)")
-        self.enqueue("hold", "other")
-        self.client.declare("q", rate="1/1h")
-        self.worker_with("SLOW_IMPORT = 60\nfanfold._pooled_worker.WAIT_FOR_CHILD = 0.3")
-        self.events("hold")
-        self.enqueue("quick")
-        self.events("quick")
+        self.broker.await_success("q")
 
     def test_a_job_is_told_to_stop_while_the_main_process_is_suspended(self):
         self.client.declare("q", visibility=3)
@@ -921,8 +986,7 @@ class Pooling(Processes):
         self.assertEqual(self.log().count("Address already in use"), 1)
 
     def test_a_hang_in_the_only_possible_process_does_not_make_jobs_wait_for_a_long_one(self):
-        lock = "import fcntl; lock = open('lock', 'w'); fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)"
-        self.write("app.py", APPLICATION + lock)
+        self.write("app.py", APPLICATION + LOCK_ON_IMPORT)
         self.client.declare("q", max_deliveries=1, max_running_time=1, visibility=2)
         self.enqueue("hold", "other")
         self.worker("--concurrency 2")
@@ -935,6 +999,43 @@ class Pooling(Processes):
         self.await_end_of(holding)
         self.enqueue("quick", "other")
         self.events("quick", 2)
+
+    def works_beside_long_jobs_in_the_only_possible_process(self, flags, first_task):
+        self.write("app.py", APPLICATION + LOCK_ON_IMPORT)
+        self.client.declare("q", max_deliveries=1)
+        self.enqueue("hold", "other", gate="first")
+        self.worker(flags)
+        [holding] = self.events("hold")
+        job = self.enqueue(first_task)
+        self.write("gate")
+        self.soon(lambda: self.client.job(job).state in ("finished", "dead"))
+        self.enqueue("hold", "other", gate="second")  # this long job begins after the limit was exceeded
+        self.events("hold", 2)
+        self.write("first")
+        self.events("held")
+        self.enqueue("bystander")
+        self.assertEqual(self.events("bystander")[0]["pid"], holding["pid"])
+        self.write("second")
+        self.await_end_of(holding)
+        self.enqueue("bystander")
+        self.events("bystander", 2)
+        self.assertEqual(self.log().count("jobs share the existing processes"), 1)
+
+    def test_the_only_possible_process_keeps_working_above_the_memory_limit(self):
+        self.works_beside_long_jobs_in_the_only_possible_process("--concurrency 2 --max-memory 150MiB", "grow")
+
+    def test_the_only_possible_process_keeps_working_after_its_number_of_tasks(self):
+        self.works_beside_long_jobs_in_the_only_possible_process("--concurrency 2 --max-tasks-per-child 1", "quick")
+
+    def test_the_only_possible_process_is_replaced_despite_a_backlog(self):
+        nap = '@tasks.task(queue="q")\ndef nap(seconds: float):\n    note("nap")\n    time.sleep(seconds)\n'
+        self.write("app.py", APPLICATION + nap + LOCK_ON_IMPORT)
+        self.client.declare("q")
+        naps = [Message({"seconds": 0.1 + number % 7 / 50}, headers={"fanfold.task": "nap"}) for number in range(5000)]
+        self.client.publish_batch("q", naps)
+        self.worker("--processes 2 --concurrency 2 --max-tasks-per-child 20")
+        self.await_log("jobs share the existing processes")
+        self.await_end_of(self.events("nap")[-1])
 
     def test_an_application_that_waits_for_a_lock_shares_one_process(self):
         self.write("app.py", APPLICATION + "import fcntl; lock = open('lock', 'w'); fcntl.flock(lock, fcntl.LOCK_EX)")

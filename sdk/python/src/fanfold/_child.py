@@ -6,6 +6,7 @@ import os
 import resource
 import signal
 import sys
+from collections import deque
 from contextlib import suppress
 from dataclasses import astuple
 from pathlib import Path
@@ -17,7 +18,7 @@ from ._clock import monotonic, sleep
 from ._connection import describe
 from ._forks import exit_fork
 from ._handlers import START_WITHIN, Call, Handlers, is_success, warn_of_wait
-from ._leases import ACK, Event, Lease
+from ._leases import ACK, SIGNALS_APART, Event, Failure, Lease
 from ._log import log
 from ._login import call_for_secret
 from ._loop_monitor import LoopMonitor
@@ -57,6 +58,7 @@ class TaskProcess:
         self._max_memory = max_memory
         self._calls: dict[str, Call] = {}  # by receipt
         self._shutdown = Event()
+        self._unlogged: deque[tuple[Lease, Failure]] = deque()  # errors that an imminent shutdown may have caused
         self._monitor = LoopMonitor()
         self._warned_of_wait = False
         self._unheard_for = 0.0  # counted in beats, which leaves out the time in which this process is frozen
@@ -106,6 +108,7 @@ class TaskProcess:
 
     async def _serve(self, description: Json) -> None:
         """Runs in the library's thread, so it works even if an async task blocks the main thread."""
+        self._loop = asyncio.get_running_loop()
         methods: dict[str, Any] = {
             "run": self._start,
             "stop": self._stop,
@@ -146,6 +149,7 @@ class TaskProcess:
         return self._monitor.thread_problem() or _excess_memory(self._max_memory)
 
     def _start(self, taken: Json, outcomes: bool, keep_results: bool, is_last_attempt: bool) -> None:
+        self._log_errors()  # this job may end the process
         lease = Lease(taken, monotonic(), outcomes, self._shutdown, keep_results)
         lease.is_last_attempt = is_last_attempt
         call = Call([lease])
@@ -153,9 +157,8 @@ class TaskProcess:
         self._calls[taken["receipt"]] = call
         try:
             self._handlers.start(call, len(self._calls))
-        except RuntimeError as error:
+        except RuntimeError as error:  # `_check` returns the job, after a pause that prevents a busy loop
             self._send("beat", 0, [], f"cannot start a thread ({error})")
-            self._ended(call)
 
     def _stop(self, receipt: str, code: str, message: str, is_sure: bool, ran_too_long: bool) -> None:
         if call := self._calls.get(receipt):
@@ -181,8 +184,11 @@ class TaskProcess:
         if not self._calls.pop(lease.taken["receipt"], None):  # it was given back before it could start
             return
         is_ordinary = lease in call.ordinary_errors
-        if lease.failure:
-            lease.log_failure(lease.failure, interrupted=is_ordinary and self._shutdown.is_set())
+        if lease.failure and is_ordinary:
+            self._unlogged.append((lease, lease.failure))
+            self._loop.call_soon_threadsafe(self._loop.call_later, SIGNALS_APART, self._log_errors)
+        elif lease.failure:
+            lease.log_failure(lease.failure, interrupted=False)
         end: Json = {}
         if lease.outcome is ACK:
             end = {"result": _result_of(lease), "has_succeeded": True}
@@ -193,6 +199,12 @@ class TaskProcess:
                 "has_own_retries": bool(lease.failure and lease.own_retries),
             }
         self._send("ended", lease.taken["receipt"], end, self._problem())
+
+    def _log_errors(self) -> None:
+        """An error is only a warning if a shutdown follows at once, because the attempt then does not count."""
+        while self._unlogged:
+            lease, failure = self._unlogged.popleft()
+            lease.log_failure(failure, interrupted=self._shutdown.is_set())
 
     async def _report_hang(self, receipt: str) -> None:
         if call := self._calls.get(receipt):
@@ -205,6 +217,7 @@ class TaskProcess:
         self._send("secret", secret if isinstance(secret, str) else [secret.code, secret.message])
 
     async def _exit(self) -> None:
+        self._log_errors()
         if self._hooks:
             await asyncio.wait(self._hooks, timeout=REPORT_WITHIN)
         self._monitor.stop()

@@ -34,6 +34,7 @@ CHILD_ARGUMENTS = "_FANFOLD_PARENT_SOCKET"  # the environment variable that make
 STALLED_AFTER = 2.0  # a child gets no jobs while it, or its event loop, has not responded for this long
 SHORT_STALL = 2 * BEAT
 HANGS_AFTER = 5.0  # a job is unhealthy if it still runs this long after it was stopped
+PAUSE_SHARE = 0.1  # see is_lingering
 EXIT_WITHIN = 5.0  # how long a child may wait for its threads and exit handlers
 
 
@@ -73,17 +74,17 @@ class Child:
         self.age = 0.0
         self.idle_for = 0.0
         self._silent_for = 0.0
+        self._retiring_for = 0.0
         self._exiting_for = 0.0
         self._blocked_for = 0.0
         self._blocked_jobs: list[str] = []  # the receipts of those that need the event loop
         self._jobs_done = 0
-        self._before_hang: list[Run] = []  # the jobs that it had when a hang made it retire
         self._beat_at = 0.0
         self._options = options
         self._changed = changed
         with ExitStack() as ours, ExitStack() as theirs:
             orders, to_child = os.pipe()
-            theirs.callback(os.close, orders)
+            ours.callback(os.close, orders)
             ours.callback(os.close, to_child)
             from_child, reports = os.pipe()
             theirs.callback(os.close, reports)
@@ -102,8 +103,8 @@ class Child:
             self._pipes = ours.pop_all()
         methods = {"ready": self._ready, "beat": self._beat, "returned": self._returned, "ended": self._ended}
         self._reader = Reader(from_child, {**methods, "secret": on_secret})  # type: ignore[dict-item]
-        self._writer = Writer(to_child)
-        self.send = self._writer.send
+        self.writer = Writer(to_child, orders)
+        self.send = self.writer.send
 
     @property
     def is_starting(self) -> bool:
@@ -123,9 +124,14 @@ class Child:
 
     @property
     def is_lingering(self) -> bool:
-        """It retires only because of a hang, and an older job still keeps it from exiting."""
-        awaited = (run for run in self._before_hang if run.receipt in self.runs and not run.is_abandoned)
-        return self._can_run_jobs and any(awaited)
+        """It retires, but has a job that is too long to wait for.
+
+        Without new jobs it would idle until that job ends. It must still exit at some point, because it leaks or
+        has a hanging job, so the acceptable pause grows with the time for which its exit is overdue.
+        """
+        acceptable_pause = PAUSE_SHARE * self._retiring_for
+        has_long_job = any(run.age > acceptable_pause for run in self.runs.values() if not run.is_abandoned)
+        return self._can_run_jobs and has_long_job
 
     @property
     def _can_run_jobs(self) -> bool:
@@ -185,12 +191,12 @@ class Child:
         if not self.is_retiring and not self.ended_because:
             log.warning("worker process %d %s, so it gets no more jobs", self.process.pid, problem)
         self.is_retiring = True
-        self._before_hang = []
 
     def supervise(self, elapsed: float, start_time: float) -> None:
         """`start_time` is how long an import may take without counting as a freeze."""
         self.age += elapsed
         self._silent_for += elapsed
+        self._retiring_for += elapsed if self.is_retiring else 0
         self.idle_for += 0 if self.runs or self.is_starting else elapsed
         limit = self._options.freeze_timeout
         if self.ended_because:
@@ -216,9 +222,7 @@ class Child:
         unhealthy = {run: problem for run in self.runs.values() if (problem := self._problem_of(run))}
         has_healthy_job = len(unhealthy) < len(self.runs)
         for run, problem in unhealthy.items():
-            if not self.is_retiring:
-                self.retire(f"is still running job {run.lease.name}, which {problem}")
-                self._before_hang = list(self.runs.values())
+            self.retire(f"is still running job {run.lease.name}, which {problem}")
             if not run.is_abandoned:
                 self.send("report_hang", run.receipt)
             if has_healthy_job:
@@ -260,7 +264,7 @@ class Child:
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(self.process.pid, signal.SIGKILL)
         self._reader.close()
-        self._writer.close()
+        bytes_read = self.writer.close()
         self._pipes.close()
         for run in self.runs.values():
-            run.cut_off(self.ended_because or f"the job's process {describe_exit(status)}")
+            run.cut_off(self.ended_because or f"the job's process {describe_exit(status)}", bytes_read)

@@ -6,10 +6,13 @@ could lose the GIL.
 """
 
 import asyncio
+import fcntl
 import itertools
 import json
 import os
 import select
+import sys
+import termios
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
@@ -29,10 +32,15 @@ def send_to_holder(pipe: int, *message: object) -> None:
 
 
 class Writer:
-    """Sends to a child without blocking. The messages of one iteration of the loop share a line."""
+    """Sends to a child without blocking. The messages of one iteration of the loop share a line.
 
-    def __init__(self, pipe: int) -> None:
+    The holder keeps the pipe's read end open too, so the pipe itself records which lines a dead child has never read.
+    """
+
+    def __init__(self, pipe: int, read_end: int) -> None:
         os.set_blocking(pipe, False)
+        self.position = 0  # the offset in the stream of the line that will hold the next message
+        self._read_end = read_end
         self._pipe = pipe
         self._batch: list[object] = []
         self._unsent = bytearray()
@@ -45,7 +53,9 @@ class Writer:
     def _send_batch(self) -> None:
         batch, self._batch = self._batch, []
         if batch:  # it is empty after `close`
-            self._unsent += f"0 {json.dumps(batch)}.\n".encode()
+            line = f"0 {json.dumps(batch)}.\n".encode()
+            self.position += len(line)
+            self._unsent += line
             self._flush()
 
     def _flush(self) -> None:
@@ -54,17 +64,17 @@ class Writer:
                 del self._unsent[: os.write(self._pipe, self._unsent)]
         except BlockingIOError:
             asyncio.get_running_loop().add_writer(self._pipe, self._resume)
-        except OSError:  # the child has ended
-            self._unsent.clear()
 
     def _resume(self) -> None:
         asyncio.get_running_loop().remove_writer(self._pipe)
         self._flush()
 
-    def close(self) -> None:
+    def close(self) -> int:
+        """Returns how many bytes the child has read. It must have ended."""
         self._batch.clear()
-        self._unsent.clear()
         asyncio.get_running_loop().remove_writer(self._pipe)
+        in_pipe = fcntl.ioctl(self._read_end, termios.FIONREAD, bytes(4))
+        return self.position - len(self._unsent) - int.from_bytes(in_pipe, sys.byteorder)
 
 
 class Reader:

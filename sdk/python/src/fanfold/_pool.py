@@ -18,7 +18,6 @@ from ._worker import TICK
 IDLE_FOR = 60.0  # then a child beyond --processes exits
 RESTART_PAUSE = 1.0  # keeps crashes from becoming a busy loop
 MAX_PROBE_PAUSE = 300.0  # between the imports that test whether the children must still be shared
-SLOW_IMPORT = 2.0  # from this duration on, a spare child starts before a job needs it
 BLOCKED_IMPORT = 30.0  # an import that takes this much longer than usual probably waits for a lock
 WARN_EVERY = 60.0
 FIRST_WAIT = 10.0  # the isolation wait of a job that has not lost a worker since it became a suspect
@@ -40,9 +39,6 @@ class Pool:
         self._starting: set[Child] = set()
         self._started_together = 0  # the peak size of _starting since it was last empty
         self._waiting: list[Run] = []
-        # A returned job has used up a permit of its queue's rate, so a slow import must begin before the next take.
-        self._keeps_spare = False
-        self._lacks_slot = False  # a queue has a free place, but no child for it
         self._will_assign = False
         self._start_time = math.inf  # the duration of the first import
         self._start_at = 0.0
@@ -69,9 +65,8 @@ class Pool:
         """A queue takes jobs without a free slot only if they would cause a child to start at once."""
         is_bound = self._spread_of(topic) >= self._bound
         slots = sum(self._free_slots(child) for child in self._candidates(topic))
-        self._lacks_slot |= not slots and not is_bound
         can_start = monotonic() > self._start_at and not self._starting
-        if can_start and not is_bound and (slots or not self._keeps_spare):
+        if can_start and not is_bound:
             return places
         if is_bound and not slots:
             self._warn_of_wait(
@@ -137,12 +132,8 @@ class Pool:
     def _assign(self) -> None:
         self._will_assign = False
         runs, self._waiting = self._waiting, []
-        for_import = self._import_limit() if self._starting else 0
         for run in runs:
-            if run.is_cancelled():
-                run.finish({})
-            elif run.has_waited_too_long(for_import):
-                self._keeps_spare |= not run.is_suspect and bool(self._starting)
+            if run.is_cancelled() or run.has_waited_too_long():
                 run.finish({})
             elif child := self._child_for(run):
                 child.add(run)
@@ -155,7 +146,6 @@ class Pool:
         """Runs until it is cancelled."""
         while True:
             self._start_missing()
-            self._lacks_slot = False  # the workers ask again at each of their ticks
             ticked_at = monotonic()
             await sleep(TICK)
             elapsed = min(monotonic() - ticked_at, 1)  # leaves out the time in which this process was suspended
@@ -175,22 +165,18 @@ class Pool:
         if self.must_share and child.is_isolated:
             next(iter(child.runs.values())).limit_isolation()
         child.supervise(elapsed, self._start_time)
-        if child.idle_for > IDLE_FOR and self._is_surplus(child):
+        if child.idle_for > IDLE_FOR and child.is_extra and not self.must_share:
             child.exit("the process is idle")
-
-    def _import_limit(self) -> float:
-        """Children that import the application at the same time may have to share one core."""
-        return (self._started_together + 1) * self._start_time + BLOCKED_IMPORT
 
     def _follow_start(self, child: Child) -> None:
         has_others = len(self.children) > len(self._starting)
         if child.is_starting:
-            if has_others and child.age > self._import_limit():
+            # Children that import the application at the same time may have to share one core.
+            if has_others and child.age > (self._started_together + 1) * self._start_time + BLOCKED_IMPORT:
                 self._share(f"worker process {child.process.pid} is still importing the application")
                 child.process.kill()
             return
         self._starting.remove(child)
-        self._lacks_slot = False  # the workers have not seen this child's slots yet
         if self.must_share and has_others:
             self.must_share = False
             log.info("jobs no longer share processes, because a further one has imported the application")
@@ -199,12 +185,6 @@ class Pool:
         if not self.description:
             self.description = child.description
             self._start_time = child.age
-            self._keeps_spare = child.age > SLOW_IMPORT
-
-    def _is_surplus(self, child: Child) -> bool:
-        has_spare = any(other.idle_for > IDLE_FOR and other.takes_jobs for other in self.children if other is not child)
-        can_be_replaced = not self.must_share
-        return child.is_extra and can_be_replaced and (has_spare or not self._keeps_spare)
 
     def _permanent_children(self) -> int:
         """A full child counts even if it is retiring, because its replacement would have nothing to do yet.
@@ -224,10 +204,8 @@ class Pool:
         free_for_suspects = self._max_isolated - sum(child.is_isolated for child in self.children)
         for_jobs = math.ceil(jobs / concurrency) + min(suspects, free_for_suspects)
         self.needs_response &= not any(child.responds for child in self.children)
-        # If the application freezes a child without a job, it would freeze a further one too.
-        would_freeze = any(child.is_frozen and not child.runs for child in self.children if not child.is_starting)
-        needs_one = self.needs_response or (self._keeps_spare and self._lacks_slot and not would_freeze)
-        return self._permanent_children() < self._options.processes or max(for_jobs, needs_one) > len(self._starting)
+        for_demand = max(for_jobs, self.needs_response)
+        return self._permanent_children() < self._options.processes or for_demand > len(self._starting)
 
     def _start_missing(self) -> None:
         if self.is_stopping or monotonic() < self._start_at or not self._needs_child():

@@ -37,13 +37,16 @@ class Run:
         self._worker = worker
         self._call = call
         self._child: Child | None = None  # it is set once the child has the job
+        self._position = math.inf  # of the line that carries it to its child
         self._forwarded: object = None
         self.stopped_at = math.inf  # when its child was last told to stop it
 
-    def has_waited_too_long(self, for_import: float) -> bool:
-        """A job waits for a child that is starting, because its return would use up a permit of its queue's rate."""
-        patience = min(WAIT_FOR_CHILD + for_import, WAIT_SHARE * (self.lease.overruns_at - self._call.since))
-        return monotonic() > self._call.since + patience
+    @property
+    def age(self) -> float:
+        return monotonic() - self._call.since
+
+    def has_waited_too_long(self) -> bool:
+        return self.age > min(WAIT_FOR_CHILD, WAIT_SHARE * (self.lease.overruns_at - self._call.since))
 
     def has_backlog(self) -> bool:
         """Whether its queue probably has another job."""
@@ -69,7 +72,7 @@ class Run:
     def limit_isolation(self) -> None:
         """Lets other jobs share a suspect's child after its isolation wait, because no further child can start."""
         lease = self.lease
-        if not self._child or monotonic() < self._call.since + lease.taken["isolation_wait_ms"] / 1000:
+        if not self._child or self.age < lease.taken["isolation_wait_ms"] / 1000:
             return
         if self.is_suspect:
             self.is_suspect = False
@@ -84,6 +87,7 @@ class Run:
         lease.is_remote = True
         lease.own_retries = child.retries.get(lease.task or "")
         self._child = child
+        self._position = child.writer.position
         child.send("run", lease.taken, lease.outcomes, lease.result is not None, lease.is_last_attempt)
 
     def forward_stop(self) -> None:
@@ -112,10 +116,14 @@ class Run:
             self.lease.lost = True
             self.lease.stop(FanfoldError("lease_ended", cause))
 
-    def cut_off(self, cause: str) -> None:
-        """Ends the attempt after the end of its child."""
+    def cut_off(self, cause: str, bytes_read: int) -> None:
+        """Ends the attempt after the end of its child.
+
+        A job has started once the child has read any of its line, because even decoding it can cause a crash.
+        """
         lease = self.lease
-        if lease.outcome or not self._child:  # it has succeeded, or has not started
+        has_started = bytes_read > self._position
+        if lease.outcome or not self._child or not has_started:
             self._end()
         elif lease.given_up:
             lease.is_remote = not self._child.is_frozen

@@ -149,12 +149,12 @@ func TestIDsAreKeptForAPartitionThatIsReadLate(t *testing.T) {
 func TestUnstartedJobGetsItsRatePermitBack(t *testing.T) {
 	for _, limit := range []string{"rate", "key_rate"} {
 		t.Run(limit, func(t *testing.T) {
-			withAPI(t, 3, fmt.Sprintf(`{"partitions":2,"visibility":"1h","backoff":"0s",%q:"2/1h"}`, limit), func(s *apiRig) {
+			withAPI(t, 3, fmt.Sprintf(`{"partitions":2,"visibility":"1h","backoff":"0s",%q:"2/3m"}`, limit), func(s *apiRig) {
 				for range 4 {
 					s.publish(1, "key=k&partition=0", "job")
 				}
 				s.settle(1, "ack", s.take(1, "wait=5s", 1)[0], "", http.StatusOK)
-				s.Pass(20 * time.Minute)
+				s.Pass(time.Minute)
 				j := s.take(1, "wait=5s", 1)[0]
 				// This partition waits for the rate too, and must not keep the refunded permit unused.
 				s.publish(1, "key=k&partition=1", "job")
@@ -165,7 +165,7 @@ func TestUnstartedJobGetsItsRatePermitBack(t *testing.T) {
 				}
 				s.settle(1, "nack", j, "", http.StatusOK) // this attempt has started
 				s.take(1, "wait=5s", 0)
-				s.Pass(45 * time.Minute) // only the first start has expired
+				s.Pass(2 * time.Minute) // only the first start has expired
 				s.take(1, "max=9&wait=5s", 1)
 				s.take(1, "wait=5s", 0)
 			})

@@ -189,7 +189,7 @@ func (m *mirrorCall) mayFollow(ctx context.Context, topic string) error {
 	defer cancel()
 	ends, _, err := s.queues.Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtEnd})
 	if err == nil && slices.Max(ends) > 0 {
-		return protocol.Errorf(kerr.TopicAlreadyExists, "it exists here, and has had records of its own: delete it here, or leave it out")
+		return protocol.Errorf(kerr.TopicAlreadyExists, "it exists here, and has had records of its own: leave it out, or delete it here if those records are not needed")
 	}
 	return err
 }

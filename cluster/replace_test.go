@@ -31,7 +31,9 @@ func TestReplacedNodeHoldsNoOldIncarnation(t *testing.T) {
 	cancelled := c.onNodes("cancelled", []int32{1, 2, 4}).ID
 	c.reassign(cancelled, 0, 1, 2, 3)
 	c.reassign(cancelled, 0, 1, 2, 4)
-	wantError(t, c.apply(empty).Err, kerr.DuplicateBrokerRegistration, "fanfold cluster replace 3")
+	wantError(t, c.apply(empty).Err, kerr.DuplicateBrokerRegistration,
+		"if this is a new node, give it an unused id with --node-id; if it is node 3, check --data-dir and that its disk is mounted; "+
+			"only if the data of node 3 is lost for good, run: fanfold cluster replace 3")
 
 	c.must(replace)
 	c.onNodes("later", []int32{1, 2, 3})

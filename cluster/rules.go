@@ -62,8 +62,9 @@ func (c *RegisterNode) check(i *Image) error {
 	}
 	if known := i.Node(n.ID); known != nil && known.Directory != n.Directory && !i.isRemoved(known.Directory) {
 		return protocol.Errorf(kerr.DuplicateBrokerRegistration,
-			"node id %d belongs to another data directory: start node %[1]d with that one; if it is lost for good, "+
-				"run: fanfold cluster replace %[1]d --execute", n.ID)
+			"node id %d belongs to another data directory: if this is a new node, give it an unused id with --node-id; "+
+				"if it is node %[1]d, check --data-dir and that its disk is mounted; "+
+				"only if the data of node %[1]d is lost for good, run: fanfold cluster replace %[1]d --execute", n.ID)
 	}
 	if n.MinFeatureLevel > i.featureLevel || n.MaxFeatureLevel < i.featureLevel {
 		return protocol.Errorf(kerr.UnsupportedVersion,

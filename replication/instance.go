@@ -45,7 +45,7 @@ func (g *Group) checkIdentity() error {
 	case err == nil || !errors.Is(err, fs.ErrNotExist):
 		return err
 	case voted && (g.cfg.Join || vt != vote{term: firstTerm}):
-		return fmt.Errorf("%s: %w: it took part in votes and must not start empty; restore the directory, delete the topic, or have it replaced from other replicas", g.cfg.Dir, ErrReplicaLost)
+		return fmt.Errorf("%s: %w: it took part in votes and must not start empty; check that its disk is mounted; if its files are lost for good, other replicas replace it, and without any you must restore the directory or delete the topic", g.cfg.Dir, ErrReplicaLost)
 	case g.cfg.Join:
 		return nil
 	}

@@ -145,7 +145,7 @@ func (a *app) recoverPartitions(ctx context.Context, c *admin.Client, specs []ad
 	case err != nil:
 		return err
 	case l.Metadata != "":
-		return errors.New("recover the cluster's metadata first: until it has a leader and a majority, no partition can be recovered")
+		return errors.New("start the nodes that are down, or else recover the cluster's metadata first: until it has a leader and a majority, no partition can be recovered")
 	case failed == 0:
 		return nil
 	case len(gone) > 0:

@@ -87,6 +87,12 @@ func TestReplicaInSyncAndFarBehind(t *testing.T) {
 		"fanfold config alter 1 2 3 --delete-config leader.replication.throttled.rate")
 	behind(risk.Progress{Bytes: 1200 << 20, Rate: 60 << 20, Gain: -30 << 20})
 	want(t, fanfold(t, "", "cluster", "status").stdout, "it copies 60.0 MiB/s, and is not catching up\n", "→ node 3 copies no faster than clients write")
+	for _, gain := range []int64{1 << 20, -1 << 20} { // it copies at the limit, and needs under a minute or never catches up
+		behind(risk.Progress{Bytes: 20 << 20, Rate: 1 << 20, Gain: gain})
+		want(t, fanfold(t, "", "cluster", "status").stdout, "leader.replication.throttled.rate is 1.0 MiB/s, and you can lift that limit: fanfold config alter")
+	}
+	behind(risk.Progress{Bytes: 2 << 20, Rate: 100 << 10, Gain: -1 << 20})
+	want(t, fanfold(t, "", "cluster", "status").stdout, "no faster than clients write: look at its log, its disk and its network")
 	behind(risk.Progress{Bytes: 20 << 20, Rate: 60 << 20, Gain: 50 << 20})
 	succeed(t, "", "cluster", "status", "--strict")
 }

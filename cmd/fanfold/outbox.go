@@ -230,7 +230,7 @@ func (a *app) showOutbox(s outbox.Status) error {
 		a.note(fmt.Sprintf("these are the first %d errors; the table's column error has all", outbox.MaxErrors))
 	}
 	if !s.Errors[len(s.Errors)-1].Retrying { // refused rows come last
-		a.note("a refused row holds up its key; delete it, or fix the cause and run: fanfold outbox retry")
+		a.note("a refused row holds up its key; fix the cause and run fanfold outbox retry, or delete the row if it is not needed")
 	}
 	return nil
 }

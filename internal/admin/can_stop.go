@@ -112,7 +112,8 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 
 // stoppedAlready lists the groups of a running node that have no working majority even with it.
 func (v *Cluster) stoppedAlready(o risk.Outcome) (found []Finding) {
-	fix := v.reviveAdvice("start the nodes that are down; if they never come back: fanfold cluster recover")
+	lost := slices.ContainsFunc(o.Stopped, func(g *risk.Group) bool { return v.lacksMajority(g.Voters) || g.IsMetadata() && v.mayLackVoters() })
+	fix := v.lossAdvice(lost, "start the nodes that are down; if they never come back: fanfold cluster recover")
 	if list := partitionsOf(o.Stopped); len(list) > 0 {
 		found = append(found, Finding{Fix: fix, What: fmt.Sprintf("%s offline already: %s", areText(len(list)), namePartitions(list))})
 	}

@@ -90,13 +90,16 @@ func catchingUp(v *Cluster, under []UnhealthyPartition) []CatchingUp {
 	return list
 }
 
-// slowSeconds is the time to catch up from which the status names the limits.
+// slowSeconds is the time to catch up from which the status names the limits, even if copying does not reach them.
 const slowSeconds = 60
 
 // catchUpAdvice says what to expect of partitions that are behind on the same nodes.
 func (s *Status) catchUpAdvice(v *Cluster, u *UnhealthyPartition) string {
 	details := "fanfold topic describe " + u.Topic
-	var left int64
+	var left, rate int64
+	for _, c := range s.CatchingUp { // they share the limits of their leaders
+		rate += count(c.Rate)
+	}
 	for _, m := range u.Missing {
 		at := slices.IndexFunc(s.CatchingUp, func(c CatchingUp) bool { return c.Node == m.Node })
 		if at < 0 || s.CatchingUp[at].Rate == nil {
@@ -104,12 +107,13 @@ func (s *Status) catchUpAdvice(v *Cluster, u *UnhealthyPartition) string {
 		}
 		c := s.CatchingUp[at]
 		if c.SecondsLeft == nil {
-			return fmt.Sprintf("node %d copies no faster than clients write: look at its log, its disk and its network, or slow the writers down", m.Node)
+			return fmt.Sprintf("node %d copies no faster than clients write", m.Node) +
+				cmp.Or(v.limitAdvice(0, rate), ": look at its log, its disk and its network, or slow the writers down")
 		}
 		left = max(left, *c.SecondsLeft)
 	}
 	advice := "the replicas will catch up in about " + units.FormatAge(left*1000)
-	return advice + cmp.Or(v.limitAdvice(left), "; see their progress: "+details)
+	return advice + cmp.Or(v.limitAdvice(left, rate), "; see their progress: "+details)
 }
 
 // copyLimit is a node's value of a config that limits copying.
@@ -121,9 +125,9 @@ type copyLimit struct {
 // defaultCopyRate is the default of both limits.
 const defaultCopyRate = 64 << 20
 
-// limitAdvice continues an advice with how to lift the limits, if copying takes long. Kafka's tools
-// set both limits on each node, and may leave them there.
-func (v *Cluster) limitAdvice(secondsLeft int64) string {
+// limitAdvice continues an advice with how to lift the limits, if copying takes long, or if its rate in bytes a
+// second comes close to a limit. Kafka's tools set both limits on each node, and may leave them there.
+func (v *Cluster) limitAdvice(secondsLeft, rate int64) string {
 	var lowest copyLimit
 	var name string
 	var owners []int32
@@ -139,7 +143,8 @@ func (v *Cluster) limitAdvice(secondsLeft int64) string {
 			}
 		}
 	}
-	if secondsLeft <= slowSeconds || lowest.rate == 0 {
+	limited := rate >= lowest.rate/2 // a measured rate varies with the size of the batches
+	if lowest.rate == 0 || !limited && secondsLeft <= slowSeconds {
 		return ""
 	}
 	mib := max(4*lowest.rate, defaultCopyRate) >> 20

@@ -3,7 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
-	"iter"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +25,8 @@ type MissingReplica struct {
 	Bytes   *int64 `json:"bytes_behind"`
 	Millis  *int64 `json:"ms_behind"`
 	Speed
+
+	offline bool // its node is up, but cannot use its files
 }
 
 // UnhealthyPartition is a partition without a leader, or with too few replicas in sync.
@@ -67,6 +69,7 @@ func (v *Cluster) whyMissing(p TopicPartition, d kadm.PartitionDetail, nodes []i
 			m.Why = "the node is " + n.State()
 		case slices.Contains(d.OfflineReplicas, node):
 			m.Why = "the replica is offline there: see the node's log"
+			m.offline = true
 		default:
 			m.measure(v, p, d)
 			m.Why = m.lagText()
@@ -143,7 +146,7 @@ func NeededInSync(minInSync int, replicas, adding, removing []int32) int {
 // move has filled new replicas.
 func (v *Cluster) unhealthy() (offline, under, few []UnhealthyPartition) {
 	v.eachPartition(func(p TopicPartition, d kadm.PartitionDetail) {
-		if v.unled[p] {
+		if v.unled[p] || isLeaderOffline(d) {
 			d.Leader = -1
 		}
 		move := v.moves[p]
@@ -164,6 +167,12 @@ func (v *Cluster) unhealthy() (offline, under, few []UnhealthyPartition) {
 		}
 	})
 	return offline, under, few
+}
+
+// isLeaderOffline reports whether a partition's leader is only the node to ask, whose own replica does not open.
+// Brokers name such a node so that clients get its error.
+func isLeaderOffline(d kadm.PartitionDetail) bool {
+	return slices.Contains(d.OfflineReplicas, d.Leader)
 }
 
 const minInSyncConfig = "min.insync.replicas"
@@ -201,9 +210,12 @@ func (v *Cluster) gatherMinInSync(ctx context.Context, c *Client) {
 // reason says why a partition is not well. Partitions with the same cause get the same
 // text.
 func (u *UnhealthyPartition) reason(v *Cluster) string {
-	var down, out, behind []int32
-	for _, node := range slices.Sorted(missingNodes(u.Missing)) {
+	var down, out, offline, behind []int32
+	for _, m := range slices.SortedFunc(slices.Values(u.Missing), func(x, y MissingReplica) int { return cmp.Compare(x.Node, y.Node) }) {
+		node := m.Node
 		switch n := v.node(node); {
+		case m.offline:
+			offline = append(offline, node)
 		case v.up(node):
 			behind = append(behind, node)
 		case n != nil && n.Outage != "":
@@ -219,6 +231,9 @@ func (u *UnhealthyPartition) reason(v *Cluster) string {
 	if len(out) > 0 {
 		parts = append(parts, AreNodes(out)+" out of service")
 	}
+	if len(offline) > 0 {
+		parts = append(parts, "the replica on "+NodesText(offline)+" is offline")
+	}
 	if len(behind) > 0 {
 		what := " not caught up"
 		if u.Leader < 0 {
@@ -232,14 +247,15 @@ func (u *UnhealthyPartition) reason(v *Cluster) string {
 	return strings.Join(parts, ", ")
 }
 
-func missingNodes(missing []MissingReplica) iter.Seq[int32] {
-	return func(yield func(int32) bool) {
-		for i := range missing {
-			if !yield(missing[i].Node) {
-				return
-			}
+// offlineAdvice returns the advice for a replica that a running node cannot use, or "" if there is none. Waiting does
+// not help such a replica.
+func (u *UnhealthyPartition) offlineAdvice() string {
+	for _, m := range u.Missing {
+		if m.offline {
+			return fmt.Sprintf(`look for "replica is offline" in the log of node %d, and see docs/operation/disks.md`, m.Node)
 		}
 	}
+	return ""
 }
 
 // byReason groups partitions that share a reason, the largest group first.

@@ -21,7 +21,8 @@ const secondLook = 250 * time.Millisecond
 func (v *Cluster) gatherProgress(ctx context.Context, c *Client) {
 	var ask []TopicPartition
 	v.eachPartition(func(p TopicPartition, d kadm.PartitionDetail) {
-		if d.Leader >= 0 && len(d.Replicas) > 1 {
+		// Only its own node knows that a single replica is offline, so the metadata of the others hides that.
+		if d.Leader >= 0 && (len(d.Replicas) > 1 || len(v.nodes) > 1 && v.isFanfold()) {
 			ask = append(ask, p)
 		}
 	})

@@ -148,6 +148,9 @@ func lookForLosses(ctx context.Context, c *Client, specs []TopicSpec) (l *Losses
 		if ids := v.outOfService(); len(ids) > 0 {
 			return nil, false, fmt.Errorf("%s running, but out of service, and a recovery would discard the records there; see the cause with: fanfold cluster status. To recover without a node, stop it first", AreNodes(ids))
 		}
+		if l.Metadata != "" && len(l.down) == 0 {
+			return nil, false, fmt.Errorf("all nodes are running, so nothing needs a recovery, although the metadata is unavailable (%s): check the nodes' disks and the network between them; see the cause with: fanfold cluster status", l.Metadata)
+		}
 	}
 	return l, unsure, nil
 }

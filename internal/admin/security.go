@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -110,7 +111,13 @@ func (e *handshakeError) Unwrap() error { return e.err }
 func (e *handshakeError) Error() string {
 	var unknown *tls.CertificateVerificationError
 	var plain tls.RecordHeaderError
+	var invalid x509.CertificateInvalidError
+	var otherHost x509.HostnameError
 	switch {
+	case errors.As(e.err, &invalid) && invalid.Reason == x509.Expired:
+		return fmt.Sprintf("its certificate, or that of its CA, has expired or is not valid yet (%s); check this machine's clock, and otherwise renew that certificate", invalid.Detail)
+	case errors.As(e.err, &otherHost):
+		return fmt.Sprintf("its certificate is for another host: %v; connect by a name that the certificate has, or issue one with this name", otherHost)
 	case errors.As(e.err, &unknown):
 		return fmt.Sprintf("its certificate is not trusted: %v; pass its CA certificate with --tls-ca", unknown.Err)
 	case errors.As(e.err, &plain):

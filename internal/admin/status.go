@@ -57,7 +57,8 @@ func (s *Status) judgeNodes(v *Cluster) {
 		if !n.Up && n.Outage == "" { // an outage is among the node's findings
 			fix := fmt.Sprintf("if its disk is lost: fanfold cluster replace %d --execute; if it never comes back: fanfold cluster decommission %[1]d --execute", n.ID)
 			if _, stuck := v.judgeMetadata(); stuck || len(s.Offline) > 0 {
-				fix = v.reviveAdvice("if it never comes back: fanfold cluster recover")
+				lost := stuck && v.mayLackVoters() || slices.ContainsFunc(s.Offline, func(u UnhealthyPartition) bool { return v.lacksMajority(u.Replicas) })
+				fix = v.lossAdvice(lost, "if it never comes back: fanfold cluster recover")
 			}
 			if v.inProcess { // it cannot tell a stopped node from one that is cut off
 				fix = "if it is running, find the cause with: fanfold cluster status; " + fix
@@ -85,7 +86,7 @@ func (s *Status) judgeMetadata(v *Cluster) {
 		if v.quorumErr != nil {
 			what = "the state of the metadata is not known: " + what
 		}
-		fix := v.reviveAdvice("start the nodes that are down: changes of topics, configs and leaders wait until a majority of the voters is up; if they never come back: fanfold cluster recover")
+		fix := v.lossAdvice(v.mayLackVoters(), "start the nodes that are down: changes of topics, configs and leaders wait until a majority of the voters is up; if they never come back: fanfold cluster recover")
 		if ids := v.withoutStore(); len(ids) > 0 {
 			fix = "first make the metadata store of " + NodesText(ids) + " writable again"
 		}
@@ -97,9 +98,10 @@ func (s *Status) judgeMetadata(v *Cluster) {
 
 func (s *Status) judgePartitions(v *Cluster) {
 	for _, group := range byReason(v, s.Offline) {
-		fix := v.reviveAdvice("start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover")
-		if !slices.ContainsFunc(group[0].Replicas, func(id int32) bool { return !v.up(id) }) {
-			fix = `if this persists, most replicas may be damaged: look for "replica is offline" in the nodes' logs, and see docs/operation/disks.md and fanfold cluster recover`
+		lost := slices.ContainsFunc(group, func(u UnhealthyPartition) bool { return v.lacksMajority(u.Replicas) })
+		fix := v.lossAdvice(lost, "start these nodes: a partition needs a majority of its replicas; if they never come back: fanfold cluster recover")
+		if fix == runningAdvice {
+			fix = cmp.Or(group[0].offlineAdvice(), fix+`; if the logs have "replica is offline", see docs/operation/disks.md`)
 		}
 		s.problem(fix, "%s, so reads and writes fail: %s: %s", leaderless(len(group)), namePartitions(group), group[0].reason(v))
 	}
@@ -117,7 +119,7 @@ func (s *Status) judgePartitions(v *Cluster) {
 		if refusing > 0 {
 			text += fmt.Sprintf("; writes with acks=all are refused by %s of them (min.insync.replicas)", units.FormatCount(int64(refusing)))
 		}
-		fix := s.catchUpAdvice(v, &group[0])
+		fix := cmp.Or(group[0].offlineAdvice(), s.catchUpAdvice(v, &group[0]))
 		if slices.ContainsFunc(group[0].Missing, func(m MissingReplica) bool { return !v.up(m.Node) }) {
 			fix = v.reviveAdvice("start or replace the node that is down")
 		}
@@ -157,7 +159,7 @@ func (s *Status) takeNotes(v *Cluster) {
 		}
 	}
 	if len(s.Moving.Moves) > 0 {
-		s.note("watch it: fanfold cluster reassign --watch"+v.limitAdvice(count(s.Moving.SecondsLeft)), "replicas are being moved: %s", s.Moving.Text())
+		s.note("watch it: fanfold cluster reassign --watch"+v.limitAdvice(count(s.Moving.SecondsLeft), count(s.Moving.BytesPerSecond)), "replicas are being moved: %s", s.Moving.Text())
 	}
 	if s.LedElsewhere > 0 {
 		s.note("restore the preferred leaders: fanfold cluster rebalance --leaders --execute",

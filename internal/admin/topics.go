@@ -73,7 +73,7 @@ func ListTopics(ctx context.Context, c *Client, pattern string, internal bool) (
 			l.Error = ProtocolText(t.Err, "")
 		}
 		for _, p := range t.Partitions {
-			if p.Leader < 0 {
+			if p.Leader < 0 || isLeaderOffline(p) {
 				l.Offline++
 			}
 			if len(p.ISR) < len(p.Replicas) {

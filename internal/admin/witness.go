@@ -170,6 +170,34 @@ func (v *Cluster) reviveAdvice(advice string) string {
 	return advice
 }
 
+// runningAdvice is the advice for a partition, or the metadata, that has no leader although most of its nodes are running.
+const runningAdvice = "enough nodes are running, so check their disks, their logs and the network between them"
+
+// lossAdvice is reviveAdvice for advice that leads to a recovery. lost says that the nodes that are down explain the
+// missing leader. If they do not, the cause is on the running nodes, such as stalled disks, and a recovery would not help.
+func (v *Cluster) lossAdvice(lost bool, advice string) string {
+	if !lost {
+		advice = runningAdvice
+	}
+	return v.reviveAdvice(advice)
+}
+
+// countDown returns how many of some nodes take no part in the cluster.
+func (v *Cluster) countDown(ids []int32) int {
+	return len(slices.DeleteFunc(slices.Clone(ids), v.up))
+}
+
+// lacksMajority reports whether the replicas on the nodes that are up are no majority.
+func (v *Cluster) lacksMajority(replicas []int32) bool {
+	return 2*v.countDown(replicas) >= len(replicas)
+}
+
+// mayLackVoters is lacksMajority for the metadata. Without a leader nobody reports its voters, and in a cluster of any
+// size two nodes may be most of them.
+func (v *Cluster) mayLackVoters() bool {
+	return v.lacksMajority(v.nodeIDs()) || v.countDown(v.nodeIDs()) > 1
+}
+
 // isBlind reports whether the view is that of a minority, although the other nodes may be working. Advice about those
 // nodes could then take the cluster down. A command line that reaches none of them is not blind, unless the node
 // that it has asked still gets their heartbeats.

@@ -211,7 +211,7 @@ func (m *Mirror) classifyMirror(f *topicSet, source *layout, state *mirrorwire.M
 		f.mirrors[state.Topic] = state
 		f.stopped[state.Topic] = true
 		if !state.Promoted() {
-			f.refuse(state.Topic, errors.New("the source has deleted it, or may not show it. To keep the copy, promote it with --force; otherwise delete it here"))
+			f.refuse(state.Topic, errors.New("the source has deleted it, or may not show it, so first check the mirror's permissions there. If it was deleted, keep the copy by promoting it with --force, or else delete it here"))
 		} else if t != nil && t.err == nil {
 			f.refuse(state.Topic, errReplacedAtSource)
 		}
@@ -286,7 +286,7 @@ func (m *Mirror) send(ctx context.Context, f *topicSet, changes []mirrorwire.Fol
 		case state.Failure != nil:
 			f.refuse(state.Topic, m.explainOriginal(&changes[i], state.Failure))
 		case !state.Source.Is(changes[i].Source):
-			f.refuse(state.Topic, errors.New("it was promoted here as a copy of another topic: delete it here, or leave it out"))
+			f.refuse(state.Topic, errors.New("it was promoted here as a copy of another topic: leave it out, or delete it here if its records are not needed"))
 		default:
 			if !dryRun {
 				m.noteChange(f.mirrors[state.Topic], state, f.configs[state.Topic].LeftOut)

@@ -179,7 +179,7 @@ func (n *Node) wayWithout(id replication.GroupID) string {
 	if len(n.machine.Image().Nodes()) > 1 || n.Lost(id.Topic, id.Partition) == nil {
 		return "stop that node, or see docs/operation/disks.md if the replica is damaged"
 	}
-	return "delete the topic (one of the broker's own is created anew at its next use)"
+	return "check that its disk is mounted; if its files are lost for good, delete the topic (one of the broker's own is created anew at its next use)"
 }
 
 // votesLeft counts the voters that are heard from. A replica whose files were lost does not

@@ -192,8 +192,9 @@ func (n *Node) outdated(h peer.Hello) error {
 }
 
 // copyAdvice says what to do with copies that do not start.
-const copyAdvice = "To start copies of all nodes as a cluster of their own, first run for each of them: fanfold cluster restore --data-dir DIR --seeds HOST:PORT,... " +
-	"A single node that has lost its data joins again with an empty directory, after: fanfold cluster replace"
+const copyAdvice = "If the node's own directory still exists, check --data-dir and use that one. " +
+	"To start copies of all nodes as a cluster of their own, first run for each of them: fanfold cluster restore --data-dir DIR --seeds HOST:PORT,... " +
+	"Only if this node has lost its data for good, let it join again with an empty directory, after: fanfold cluster replace"
 
 // runSteps notes now and then that this node has written something, and tells the others.
 // What the others told is also stored at a stop, so that a copy made then knows it.

@@ -44,7 +44,7 @@ func KeepResultsMillis(configs map[string]string) int64 {
 
 // ForeignResultsTopic explains why a queue cannot use the topic that has the name of its results topic.
 func ForeignResultsTopic(topic, group string) string {
-	return fmt.Sprintf("topic %s already exists and is not the results topic of this queue; delete that topic, or do not keep results", ResultsTopic(topic, group))
+	return fmt.Sprintf("topic %s already exists and is not the results topic of this queue; do not keep results, or delete that topic if its records are not needed", ResultsTopic(topic, group))
 }
 
 // IsResultsTopic reports whether a topic with these configs is, or has been, the results topic of a queue.

@@ -130,7 +130,7 @@ func (s *Service) applyToSchedule(ctx context.Context, def *schedule.Stored, cal
 func (s *Service) declareSchedule(ctx context.Context, def *schedule.Stored, call *queuewire.ScheduleCall) error {
 	isNew, now := def.Version == 0, s.queues.Schedules.Now()
 	if !isNew && (call.Rules.Topic != def.Topic || !bytes.Equal(call.Message.Key, def.Message.Key)) { // only the schedule's partition knows which ticks have fired
-		return errorf(Conflict, "schedule %q exists for topic %q, and its topic and key cannot change; delete it first, or choose another name", def.Name, def.Topic)
+		return errorf(Conflict, "schedule %q exists for topic %q, and its topic and key cannot change; choose another name, or delete it first", def.Name, def.Topic)
 	}
 	m, err := scheduledMessage(&call.Message)
 	if err := cmp.Or(err, def.SetRules(call.Rules, now)); err != nil {

@@ -4,6 +4,7 @@ package simtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -178,6 +179,37 @@ func TestStallOfAllNodesDisconnectsNobody(t *testing.T) {
 	}
 }
 
+// A recovery discards records, and cannot help while the nodes are only waiting for their disks.
+func TestStalledDisksNeedNoRecovery(t *testing.T) {
+	for _, stopped := range []int{0, 1} {
+		t.Run(fmt.Sprint(stopped, " stopped"), func(t *testing.T) {
+			withHealthyCluster(t, func(c amqpCluster) {
+				for i, n := range slices.Backward(c.nodes) {
+					if i >= len(c.nodes)-stopped {
+						c.must(n.Stop())
+					} else {
+						n.disk.Hang()
+					}
+				}
+				c.callHTTP(1, http.MethodPut, "/v1/queues/first", "{}")
+				c.pass(time.Minute)
+				status := c.status(1)
+				check, err := admin.CheckStop(c.t.Context(), c.operator(1), 2)
+				c.must(err)
+				if text := fmt.Sprint(status.Problems, check.Risks); !strings.Contains(text, "check their disks") || strings.Contains(text, "cluster recover") {
+					c.t.Errorf("the advice is %s", text)
+				}
+				if stopped > 0 {
+					return
+				}
+				if losses, err := admin.RecoverPartitions(c.t.Context(), c.operator(1), nil, false, false); err == nil || !strings.Contains(err.Error(), "nothing needs a recovery") {
+					c.t.Errorf("recover finds %+v, %v", losses, err)
+				}
+			})
+		})
+	}
+}
+
 func TestNodeWithoutSpaceForMetadataStaysReady(t *testing.T) {
 	withHealthyCluster(t, func(c amqpCluster) {
 		full := c.Node(1)
@@ -293,6 +325,26 @@ func (c amqpCluster) createOn(topic string, nodes ...int32) {
 	c.must(err)
 	c.must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
 	c.pass(time.Second)
+}
+
+func TestOnlyReplicaThatIsOfflineMakesItsPartitionOffline(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.createOn("one", 3)
+		c.wantPublish(1, "one")
+		n := c.Node(3)
+		topic := n.Local().Image().Topic("one").ID
+		c.must(n.Stop())
+		_, err := n.disk.loseReplica(topic, 0)
+		c.must(errors.Join(err, n.Start()))
+		c.pass(settleTime)
+		for _, asked := range c.nodes {
+			status := c.status(asked.ID)
+			text := fmt.Sprint(status.Problems)
+			if len(status.Offline) != 1 || !strings.Contains(text, `"replica is offline"`) || strings.Contains(text, "catch up") || strings.Contains(text, "cluster recover") {
+				c.t.Errorf("node %d is asked: %d partitions are offline, and the problems are %s", asked.ID, len(status.Offline), text)
+			}
+		}
+	})
 }
 
 func (c amqpCluster) wantPublish(node int32, topic string) {

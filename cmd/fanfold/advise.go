@@ -179,7 +179,11 @@ func (a *app) writeAdvice(to io.Writer, all []advice.Advice) error {
 		table.Right("COMING/S"), table.Right("WAITING"), table.Right("OLDEST"), table.Left("WHY"))
 	for i := range all {
 		g := &all[i]
-		t.Row(g.Group, g.Consumers, g.Needed, g.State, adviceAge(time.Since(g.Since).Seconds()), perSecond(g.Arriving), g.Waiting, adviceAge(g.Oldest), g.Reason)
+		figures := []any{perSecond(g.Arriving), g.Waiting, adviceAge(g.Oldest), g.Reason}
+		if g.Incomplete {
+			figures = []any{"-", "-", "-", g.Reason}
+		}
+		t.Row(append([]any{g.Group, g.Consumers, g.Needed, g.State, adviceAge(time.Since(g.Since).Seconds())}, figures...)...)
 	}
 	return t.Write(to)
 }
@@ -203,6 +207,10 @@ func writeNumbers(out io.Writer, g *advice.Advice) {
 	line("consumers", "%d, needed: %d", g.Consumers, g.Needed)
 	if g.Partitions > 0 {
 		line("partitions", "%d", g.Partitions)
+	}
+	if g.Incomplete {
+		line("waiting", "unknown")
+		return
 	}
 	line("coming", "%s a second", perSecond(g.Arriving))
 	line("processed", "%s a second", perSecond(g.Processed))

@@ -29,7 +29,8 @@ LAG is the end offset minus the committed offset, as in Kafka's tools. It
 therefore includes records that were removed by compaction or by retention; NOTE
 reports the latter. Without a committed offset, all records count as lag if the
 group is empty. If it has members, the lag is unknown, because each consumer
-chooses where to start.
+chooses where to start. While the lag of a partition is unknown, the group's lag
+is only a lower bound, and the JSON output has "incomplete": true.
 
 TIME LAG is the age of the oldest unread record, not counting transaction
 markers and aborted records. Computing it reads one record per partition, which

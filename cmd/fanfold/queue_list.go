@@ -22,7 +22,8 @@ func newQueueList(a *app) *cobra.Command {
 		Short:   "List queues with their job counts",
 		Long: `Lists queues with their numbers of ready, locked, delayed and blocked jobs, and
 the age of the oldest unfinished job. "fanfold queue describe --help" explains
-these states. RETRYING is the part of DELAYED that waits for a retry.
+these states. RETRYING is the part of DELAYED that waits for a retry. If a
+partition cannot be counted, the queue's numbers are "-", or null in JSON.
 
 DEAD is the number of the queue's dead letters, or an upper bound such as "<=7"
 if they share their queue with other jobs. If the status is not "ok",

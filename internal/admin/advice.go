@@ -87,7 +87,9 @@ func AddFindings(ctx context.Context, c *Client, groups ...*Group) {
 		if f, ok := jobs.GroupFinding(&all[i]); ok {
 			g.Finding = &GroupFinding{Kind: f.Kind, What: f.What, Fix: f.GroupRemedy()}
 		}
-		g.AdvisedLagMillis = int64(all[i].Oldest * 1000)
+		if !all[i].Incomplete {
+			g.AdvisedLagMillis = int64(all[i].Oldest * 1000)
+		}
 	}
 }
 

@@ -30,7 +30,8 @@ type Group struct {
 	Coordinator     GroupCoordinator `json:"coordinator"`
 	Members         []GroupMember    `json:"members"`
 	Partitions      []GroupPartition `json:"partitions"`
-	Lag             int64            `json:"lag"` // of all partitions whose lag is known
+	Lag             int64            `json:"lag"`                  // of all partitions whose lag is known
+	Incomplete      bool             `json:"incomplete,omitempty"` // the lag of a partition is not known, so Lag and LagMillis are lower bounds
 	LagMillis       *int64           `json:"time_lag_ms"`
 	Jobs            *GroupJobs       `json:"jobs,omitempty"`    // of a share group
 	Finding         *GroupFinding    `json:"finding,omitempty"` // set by AddFindings
@@ -312,16 +313,20 @@ func (s *Group) fillPartitions(ctx context.Context, c *Client) error {
 			row.commit, row.Committed = o, &o.At
 		}
 		row.measure(ends, len(s.Members) > 0)
-		if row.Lag != nil {
-			s.Lag += *row.Lag
-		}
-		s.Partitions = append(s.Partitions, row)
+		s.addPartition(row)
 	}
 	slices.SortFunc(s.Partitions, func(x, y GroupPartition) int {
 		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
 	})
 	s.explainWaits(ctx, c, slices.Collect(maps.Keys(topics)))
 	return nil
+}
+
+// addPartition adds a partition to the group, and its lag to the sum.
+func (s *Group) addPartition(p GroupPartition) {
+	s.Partitions = append(s.Partitions, p)
+	s.Lag += count(p.Lag)
+	s.Incomplete = s.Incomplete || p.Lag == nil
 }
 
 // Owners returns the id of the member that has each partition.
@@ -350,7 +355,33 @@ func listLogs(ctx context.Context, c *Client, topics []string) (starts, ends kad
 	if ends, err = c.Admin.ListEndOffsets(ctx, topics...); err != nil && !(errors.As(err, &shards) && ctx.Err() == nil) {
 		return nil, nil, c.Explain(ctx, "list offsets", err)
 	}
+	if err != nil {
+		if ends == nil {
+			ends = kadm.ListedOffsets{}
+		}
+		if err := addUnlisted(ctx, c, ends, topics); err != nil {
+			return nil, nil, err
+		}
+	}
 	return starts, ends, nil
+}
+
+// addUnlisted gives an error to the partitions that the client library has left out of a list, because it could not ask
+// their leaders. A sum over the list would otherwise miss them without notice.
+func addUnlisted(ctx context.Context, c *Client, listed kadm.ListedOffsets, topics []string) error {
+	details, err := c.Admin.ListTopicsWithInternal(ctx, topics...)
+	if err != nil {
+		return c.Explain(ctx, "look at the topics", err)
+	}
+	details.EachPartition(func(p kadm.PartitionDetail) {
+		if listed[p.Topic] == nil {
+			listed[p.Topic] = map[int32]kadm.ListedOffset{}
+		}
+		if _, found := listed[p.Topic][p.Partition]; !found {
+			listed[p.Topic][p.Partition] = kadm.ListedOffset{Topic: p.Topic, Partition: p.Partition, Offset: -1, Err: kerr.LeaderNotAvailable}
+		}
+	})
+	return nil
 }
 
 // measure calculates the lag, and notes what is unusual. If nothing is committed, a member

@@ -9,6 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // TypeShare is the type of share groups (KIP-932). Their members take single records, so
@@ -48,41 +51,57 @@ func shareGroupState(g *kadm.DescribedShareGroup) *Group {
 // fillSharePartitions adds the partitions that a share group has begun to read. The
 // committed offset is the first record that the group has not finished with.
 func (s *Group) fillSharePartitions(ctx context.Context, c *Client) error {
-	described, err := c.Admin.DescribeShareGroupOffsets(ctx, s.Name)
-	g := described[s.Name]
-	if err = cmp.Or(err, g.Err); err != nil {
+	g, err := shareOffsets(ctx, c, s.Name)
+	if err != nil {
 		return c.Explain(ctx, "describe the offsets of group "+s.Name, err)
 	}
 	var topics []string
-	for topic := range g.Offsets {
-		topics = append(topics, topic)
+	for i := range g.Topics {
+		topics = append(topics, g.Topics[i].Topic)
 	}
 	starts, ends, err := listLogs(ctx, c, topics)
 	if err != nil {
 		return err
 	}
 	s.Partitions = []GroupPartition{}
-	for topic, partitions := range g.Offsets {
-		for number, o := range partitions {
-			row := GroupPartition{Topic: topic, Partition: number, commit: kadm.Offset{At: -1}}
-			row.Start, row.End = offsetOf(starts, topic, number), offsetOf(ends, topic, number)
+	for _, t := range g.Topics {
+		for _, o := range t.Partitions {
+			row := GroupPartition{Topic: t.Topic, Partition: o.Partition, commit: kadm.Offset{At: -1}}
+			row.Start, row.End = offsetOf(starts, t.Topic, o.Partition), offsetOf(ends, t.Topic, o.Partition)
 			switch {
-			case o.Err != nil:
-				row.Note = ProtocolText(o.Err, "")
+			case o.ErrorCode != 0:
+				row.Note = ProtocolText(kerr.ErrorForCode(o.ErrorCode), orEmpty(o.ErrorMessage))
 			case o.StartOffset < 0:
 				row.Note = "not begun"
 			default:
 				row.Committed = &o.StartOffset
 				row.Lag = &o.Lag
-				s.Lag += o.Lag
 			}
-			s.Partitions = append(s.Partitions, row)
+			s.addPartition(row)
 		}
 	}
 	slices.SortFunc(s.Partitions, func(x, y GroupPartition) int {
 		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
 	})
 	return nil
+}
+
+// shareOffsets returns the offsets of a share group. A partition without a leader gets an error, and does not hold up
+// the others.
+func shareOffsets(ctx context.Context, c *Client, name string) (*kmsg.DescribeShareGroupOffsetsResponseGroup, error) {
+	asked := kmsg.NewDescribeShareGroupOffsetsRequestGroup()
+	asked.GroupID = name
+	queuewire.AcceptPartial(&asked.UnknownTags)
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	req.Groups = append(req.Groups, asked)
+	resp, err := req.RequestWith(ctx, reading{c})
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Groups) != 1 {
+		return nil, errors.New("it is missing from the broker's response")
+	}
+	return &resp.Groups[0], kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 }
 
 // GroupJobs says in which states the records are that a share group has not finished with.
@@ -95,9 +114,9 @@ type GroupJobs struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// countJobs fills Jobs, if the brokers tell.
+// countJobs fills Jobs, if the brokers report the jobs of all partitions.
 func (s *Group) countJobs(ctx context.Context, c *Client) error {
-	found, err := LookAtGroups(ctx, c, s.Name)
+	found, err := queuePartitions(lookAtGroups(ctx, c, true, s.Name))
 	var all QueueState
 	var warnings []string
 	for q, partitions := range found {

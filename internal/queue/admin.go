@@ -315,6 +315,19 @@ func (s *Service) AwaitElection(ctx context.Context, k share.Key) error {
 	return nil
 }
 
+// AwaitMajority waits for at most ElectionWait until this node hears a majority. The command line and the console still
+// reach a node without one, and would otherwise need AdminWait to learn that it has no current metadata or coordinator.
+func (s *Service) AwaitMajority(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, ElectionWait)
+	defer cancel()
+	for !s.HearsMajority() {
+		if !wait.For(ctx, 50*time.Millisecond) {
+			return protocol.Errorf(kerr.LeaderNotAvailable, "node %d cannot reach a majority of the nodes; ask another node, or find the cause with: fanfold cluster status", s.NodeID())
+		}
+	}
+	return nil
+}
+
 // AwaitProgressLeaders is AwaitElection for both leaders that Progress asks: that of the records, and that of the state.
 func (s *Service) AwaitProgressLeaders(ctx context.Context, k share.Key) error {
 	states := s.node.Image().Topic(StateTopic)

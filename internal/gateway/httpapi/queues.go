@@ -225,6 +225,8 @@ type listed struct {
 	Warning  string `json:"warning,omitempty"`
 	NoTopic  bool   `json:"without_topic,omitempty"`
 
+	Incomplete bool `json:"incomplete,omitempty"`
+
 	Stall   *queuewire.Stall   `json:"stall,omitempty"`
 	Stuck   *queuewire.Trouble `json:"stuck,omitempty"`
 	Failing *queuewire.Trouble `json:"failing,omitempty"`
@@ -248,7 +250,7 @@ func (r *request) list() error {
 	}{Queues: make([]listed, len(queues))}
 	for i := range queues {
 		q := &queues[i]
-		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Retrying, q.Blocked, q.Oldest, "", q.NoTopic, q.Stall, q.Stuck, q.Failing}
+		page.Queues[i] = listed{q.Topic, q.Group, q.Paused, q.Ready, q.Locked, q.Delayed, q.Retrying, q.Blocked, q.Oldest, "", q.NoTopic, q.Incomplete, q.Stall, q.Stuck, q.Failing}
 		for _, p := range q.Partitions {
 			if p.Note != "" {
 				page.Queues[i].Warning = p.NotCounted()

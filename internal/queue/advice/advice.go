@@ -39,6 +39,10 @@ type Advice struct {
 	// Deleted is how many records were deleted before a consumer group has read them. It is 0 once the group has moved on.
 	Deleted int64 `json:"deleted_unread,omitempty"`
 
+	// Incomplete is true if the group could not be measured, for example because a partition has no leader. The rates
+	// and counts that follow are then the last known ones, or 0. State follows only after a delay.
+	Incomplete bool `json:"incomplete,omitempty"`
+
 	Arriving  float64 `json:"arriving_per_second"`
 	Processed float64 `json:"processed_per_second"`
 	Waiting   int64   `json:"waiting"`

@@ -90,6 +90,7 @@ func (t *Tracker) Add(s Sample) Advice {
 		Consumers: s.Consumers + s.Standby, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(), Prefetched: s.prefetched, Stalls: s.Stalls,
 		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Limited: s.Limited, Oldest: s.Oldest.Seconds(),
 		Processes: s.Processes, Hosts: s.Hosts, Retrying: s.Retrying, NeverCommitted: s.NeverCommitted, Deleted: s.Deleted,
+		Incomplete: s.Missing != "",
 	}
 	if s.Consumers == 0 && s.Ready+s.Locked+s.Limited == 0 && rate == 0 && s.Missing == "" {
 		a.Needed = 0 // no consumers and no work

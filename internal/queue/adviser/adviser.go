@@ -51,10 +51,11 @@ const (
 	maxAgedOffsets = 10_000
 	maxAgedShares  = 2000
 
-	// begunInterval is how often the leaders of a share group's partitions are told to load
-	// its state. They need that once after they have become leaders, if nobody fetches.
+	// begunInterval is how often leaders are asked again about partitions that a share group has not begun to read.
 	begunInterval = time.Minute
-	mostBegun     = 20 // groups in one round
+	// In one round, the states of at most mostLoaded groups are loaded, loadedTogether at a time.
+	mostLoaded     = 200
+	loadedTogether = 16
 )
 
 // Service is what the adviser needs from the queue's service, which documents the methods.
@@ -104,7 +105,9 @@ type advised struct {
 	tracker advice.Tracker
 	read    time.Time // when the last complete reading was taken
 	asked   time.Time // when leaders were told to load its state
-	missing string    // what was wrong then
+	failure string    // why that failed
+	// notBegun has the partitions for which no leader has anything to report.
+	notBegun map[namedPartition]bool
 	// onlyMembers says that it had no other workers when all nodes last answered.
 	onlyMembers bool
 
@@ -147,8 +150,8 @@ func (a *Adviser) Look() {
 	defer a.looking.Unlock()
 	ctx, cancel := context.WithTimeout(a.host.Context(), adviceWait)
 	defer cancel()
-	uses := a.uses()
-	r := &adviceRound{Adviser: a, ctx: ctx, image: a.node.Image(), now: a.now()}
+	uses, coordinated := a.uses()
+	r := &adviceRound{Adviser: a, ctx: ctx, image: a.node.Image(), now: a.now(), coordinated: coordinated}
 	if k := a.recorder.Load(); k != nil {
 		defer k.record(r)
 	}
@@ -160,6 +163,9 @@ func (a *Adviser) Look() {
 	r.leaveOutPaused(uses)
 	r.findEnds(uses)
 	r.askLeaders(uses)
+	if r.loadUnreported(uses) {
+		r.askLeaders(uses)
+	}
 	r.askRegister(uses)
 	a.withJobs = map[string]bool{}
 	for q, report := range r.queues {
@@ -177,11 +183,13 @@ func (a *Adviser) Look() {
 	a.forget(known)
 }
 
-// uses returns the groups that are advised.
-func (a *Adviser) uses() []group.Usage {
-	var uses []group.Usage
+// uses returns the groups that are advised, and from how many partitions of the offsets topic they are.
+func (a *Adviser) uses() (uses []group.Usage, coordinated int) {
 	for _, s := range a.groups.Shards.All() {
-		s.View(func(m *coordinators.GroupMachine) { uses = slices.AppendSeq(uses, m.Usages) })
+		s.View(func(m *coordinators.GroupMachine) {
+			uses = slices.AppendSeq(uses, m.Usages)
+			coordinated++
+		})
 	}
 	if k := a.recorder.Load(); k != nil {
 		k.findDead(a.node.Image(), uses)
@@ -216,7 +224,7 @@ func (a *Adviser) uses() []group.Usage {
 			uses = append(uses, some[:min(len(some), room)]...)
 		}
 	}
-	return uses
+	return uses, coordinated
 }
 
 // kindShare is how the coordinator calls the type of share groups.
@@ -259,9 +267,10 @@ type adviceRound struct {
 	ends    map[node.Position]node.Backlog
 	queues  map[queueOfNode]*queueReport
 	silent  map[int32]bool // nodes that did not answer
-	loading int            // groups whose leaders were told to load their state
 	roll    register.Roll
 	figures []hour.Group
+
+	coordinated int // as in hour.Point
 }
 
 // leaveOutPaused removes the paused queues of groups that have others. Their jobs need no workers.
@@ -359,8 +368,8 @@ func (r *adviceRound) advise(u *group.Usage) {
 		}
 	}
 	sample := g.meter.Read(&reading)
+	r.figures = append(r.figures, hour.Group{Name: u.ID, Figures: figuresOf(u.Kind, &sample, r.now.Sub(cmp.Or(g.read, r.now)))})
 	if sample.Missing == "" {
-		r.figures = append(r.figures, hour.Group{Name: u.ID, Figures: figuresOf(u.Kind, &sample, r.now.Sub(cmp.Or(g.read, r.now)))})
 		g.read = r.now
 	}
 	now := g.tracker.Add(sample)

@@ -86,6 +86,7 @@ func (a *Adviser) firstAdvice(ctx context.Context, id string) ([]byte, error) {
 	var g advised
 	now := g.tracker.Add(g.meter.Read(&reading))
 	now.Group, now.Type, now.Topics = id, info.Kind, []string{}
+	now.Incomplete = true // only its consumers were counted
 	return json.Marshal(now)
 }
 

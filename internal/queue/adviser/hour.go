@@ -9,6 +9,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/coordinator/group"
+	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/advice"
@@ -43,6 +44,9 @@ func (k *recorder) findDead(image *cluster.Image, uses []group.Usage) {
 
 // figuresOf returns the figures of a sample that covers some seconds.
 func figuresOf(kind string, s *advice.Sample, took time.Duration) hour.Figures {
+	if s.Missing != "" {
+		return hour.Figures{Incomplete: true}
+	}
 	f := hour.Figures{Lag: float32(s.Ready), Oldest: float32(s.Oldest.Seconds())}
 	if kind == kindShare {
 		f.Lag, f.Ready, f.Locked, f.Later = 0, float32(s.Ready+s.Limited), float32(s.Locked), float32(s.Delayed+s.Blocked)
@@ -55,7 +59,10 @@ func figuresOf(kind string, s *advice.Sample, took time.Duration) hour.Figures {
 
 // record adds a round with the figures of the groups, and those of this node's partitions.
 func (k *recorder) record(r *adviceRound) {
-	total := hour.Point{At: r.now.Unix()}
+	total := hour.Point{At: r.now.Unix(), Coordinated: r.coordinated}
+	if offsets := r.image.Topic(coordinators.OffsetsTopic); offsets != nil {
+		total.Coordinators = len(offsets.Partitions)
+	}
 	for _, g := range r.figures {
 		if !k.dead[g.Name] {
 			total.Add(g.Figures)
@@ -103,7 +110,7 @@ func (a *Adviser) figuresHere(request []byte) (any, error) {
 		return a.stalled(), nil
 	case request[1] == askAdvice:
 		return slices.DeleteFunc(a.all(), func(one advice.Advice) bool {
-			return one.Consumers == 0 && one.Arriving+one.Processed == 0 && (one.State == advice.OK || one.State == advice.Watching)
+			return one.Consumers == 0 && one.Arriving+one.Processed == 0 && !one.Incomplete && (one.State == advice.OK || one.State == advice.Watching)
 		}), nil
 	case k == nil:
 		return nil, errors.New("the node keeps no statistics")
@@ -149,6 +156,7 @@ func gatherFigures[T any](ctx context.Context, a *Adviser, request []byte) (answ
 // nodes whose part is missing.
 func (a *Adviser) LastHour(ctx context.Context, group string) (points []hour.Point, silent []int32) {
 	nodes, silent := gatherFigures[hour.Point](ctx, a, append([]byte{byte(peercall.Figures), askPoints}, group...))
+	nodes = append(nodes, make([][]hour.Point, len(silent))...)
 	return hour.Sum(nodes, a.host.Now(), group != ""), silent
 }
 

@@ -34,6 +34,13 @@ func registerAdviceMetrics(reg prometheus.Registerer, a *Adviser) {
 		m.numbers = append(m.numbers, adviceNumber{d, of})
 	}
 	value := func(n float64) *float64 { return &n }
+	// A figure of all partitions is left out while one is missing, because a value that is too low would keep alerts quiet.
+	measured := func(a *advice.Advice, n float64) *float64 {
+		if a.Incomplete {
+			return nil
+		}
+		return &n
+	}
 	m.state = desc("fanfold_group_state", "1 for the state that a group is in.", "state")
 	m.stalled = prometheus.NewDesc("fanfold_queue_stalled",
 		"1 while a queue has ready jobs and idle workers, but delivers far fewer jobs than its limits allow.", []string{"group", "topic"}, nil)
@@ -42,15 +49,15 @@ func registerAdviceMetrics(reg prometheus.Registerer, a *Adviser) {
 	add(desc("fanfold_group_consumers_needed", "Consumers that a group should have."),
 		func(a *advice.Advice) *float64 { return value(float64(a.Needed)) })
 	add(desc("fanfold_group_arriving_per_second", "Records that arrive for a group per second."),
-		func(a *advice.Advice) *float64 { return &a.Arriving })
+		func(a *advice.Advice) *float64 { return measured(a, a.Arriving) })
 	add(desc("fanfold_group_processed_per_second", "Records that a group finishes per second."),
-		func(a *advice.Advice) *float64 { return &a.Processed })
+		func(a *advice.Advice) *float64 { return measured(a, a.Processed) })
 	add(desc("fanfold_group_waiting_records", "Records that wait for a consumer of a group."),
-		func(a *advice.Advice) *float64 { return value(float64(a.Waiting)) })
+		func(a *advice.Advice) *float64 { return measured(a, float64(a.Waiting)) })
 	add(desc("fanfold_group_partitions_never_committed", "Partitions in which a consumer group has no committed offset, and so no lag, although records arrived minutes ago."),
-		func(a *advice.Advice) *float64 { return value(float64(a.NeverCommitted)) })
+		func(a *advice.Advice) *float64 { return measured(a, float64(a.NeverCommitted)) })
 	add(desc("fanfold_group_oldest_seconds", "Age of the oldest record that a group has not finished with; 0 where there is none."),
-		func(a *advice.Advice) *float64 { return &a.Oldest })
+		func(a *advice.Advice) *float64 { return measured(a, a.Oldest) })
 	add(desc("fanfold_group_processing_seconds", "Average time that a consumer of a group needs to process a record."),
 		func(a *advice.Advice) *float64 { return a.Processing })
 	add(desc("fanfold_group_processing_p95_seconds", "Time that 95 % of the records of a group do not exceed."),

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/fanfold/fanfold/internal/queue/register"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -33,6 +35,11 @@ type queueReport struct {
 	Partitions []int32 `json:"partitions"`
 	advice.LeaderReading
 	Flows []share.Flow `json:"flows,omitempty"` // older nodes send none
+}
+
+// has reports whether a report, which may be nil, covers a partition.
+func (r *queueReport) has(partition int32) bool {
+	return r != nil && slices.Contains(r.Partitions, partition)
 }
 
 // queueOfNode names a report.
@@ -129,7 +136,9 @@ func (r *adviceRound) askLeaders(uses []group.Usage) {
 			others, r.silent[leader] = append(others, leader), true
 		}
 	}
-	r.peers.AskEach(r.ctx, others, encodeQueuesAsk(self), func(node int32, b []byte) {
+	ctx, cancel := context.WithTimeout(r.host.Context(), adviceWait)
+	defer cancel()
+	r.peers.AskEach(ctx, others, encodeQueuesAsk(self), func(node int32, b []byte) {
 		var reports []queueReport
 		if json.Unmarshal(b, &reports) == nil {
 			delete(r.silent, node)
@@ -153,8 +162,10 @@ func (r *adviceRound) addReports(node int32, reports []queueReport) {
 func (r *adviceRound) leaders(u *group.Usage, g *advised) (readings []advice.LeaderReading, missing string) {
 	readings = []advice.LeaderReading{}
 	sums := map[int32]*advice.LeaderReading{}
-	var unknown []namedPartition
 	for _, t := range u.Begun {
+		if r.node.Image().TopicByID(t.ID) == nil {
+			continue // the topic was deleted, perhaps during this round
+		}
 		seen := map[int32]bool{}
 		for _, p := range t.Partitions {
 			leader := r.node.Leader(t.ID, p).Node
@@ -164,8 +175,8 @@ func (r *adviceRound) leaders(u *group.Usage, g *advised) (readings []advice.Lea
 				missing = fmt.Sprintf("partition %d of %s has no leader", p, t.Name)
 			case r.silent[leader]:
 				missing = fmt.Sprintf("node %d has not reported its measurements for partition %d of %s", leader, p, t.Name)
-			case report == nil || !slices.Contains(report.Partitions, p):
-				unknown = append(unknown, namedPartition{t.Name, p})
+			case !report.has(p) && !g.notBegun[namedPartition{t.Name, p}]:
+				missing = cmp.Or(missing, g.failure, "the partitions are being loaded")
 			}
 			if report != nil && !seen[leader] {
 				seen[leader] = true
@@ -175,9 +186,6 @@ func (r *adviceRound) leaders(u *group.Usage, g *advised) (readings []advice.Lea
 	}
 	for _, l := range sums {
 		readings = append(readings, *l)
-	}
-	if missing == "" && len(unknown) > 0 {
-		missing = r.begin(u.ID, g, unknown)
 	}
 	return readings, missing
 }
@@ -219,16 +227,43 @@ func addReading(sums map[int32]*advice.LeaderReading, l *advice.LeaderReading) {
 	sum.Serving.Add(l.Serving)
 }
 
-// begin makes leaders load the state of a group. A node does not do that by itself when it
-// becomes a leader. The next round then has the partitions that the group has begun to
-// read. The others have nothing to tell.
-func (r *adviceRound) begin(id string, g *advised, of []namedPartition) (missing string) {
-	if r.now.Sub(g.asked) < begunInterval {
-		return g.missing
+// loadUnreported makes leaders load the states that their reports lack. A node does not do that by itself for a new
+// queue, or when it becomes a leader. It reports whether the leaders should be asked again.
+func (r *adviceRound) loadUnreported(uses []group.Usage) bool {
+	var loads []func()
+	for i := range uses {
+		u := &uses[i]
+		g := r.group(u.ID)
+		unreported := r.unreported(u)
+		maps.DeleteFunc(g.notBegun, func(p namedPartition, _ bool) bool { return !unreported[p] })
+		isDue := len(unreported) > len(g.notBegun) || len(unreported) > 0 && r.now.Sub(g.asked) >= begunInterval
+		if isDue && len(loads) < mostLoaded {
+			loads = append(loads, func() { r.loadGroup(u.ID, g, slices.Collect(maps.Keys(unreported))) })
+		}
 	}
-	if r.loading++; r.loading > mostBegun {
-		return "the partitions are being loaded"
+	wait.Parallel(loads, loadedTogether)
+	return len(loads) > 0
+}
+
+// unreported returns the partitions of a share group that are missing from the reports of leaders that have responded.
+func (r *adviceRound) unreported(u *group.Usage) (missing map[namedPartition]bool) {
+	for _, t := range u.Begun {
+		for _, p := range t.Partitions {
+			leader := r.node.Leader(t.ID, p).Node
+			if leader < 0 || r.silent[leader] || r.queues[queueOfNode{sharehub.Queue{Group: u.ID, Topic: t.ID}, leader}].has(p) {
+				continue
+			}
+			if missing == nil {
+				missing = map[namedPartition]bool{}
+			}
+			missing[namedPartition{t.Name, p}] = true
+		}
 	}
+	return missing
+}
+
+// loadGroup makes the leaders of some partitions load a group's state, and notes those that it has not begun to read.
+func (r *adviceRound) loadGroup(id string, g *advised, of []namedPartition) {
 	ctx, cancel := context.WithTimeout(r.host.Context(), adviceWait)
 	defer cancel()
 	begun, errs := make([]bool, len(of)), make([]error, len(of))
@@ -237,15 +272,16 @@ func (r *adviceRound) begin(id string, g *advised, of []namedPartition) (missing
 		all.Go(func() { begun[i], errs[i] = r.load(ctx, id, p) })
 	}
 	all.Wait()
-	g.asked, g.missing = r.now, ""
+	g.asked = r.now
+	g.failure = ""
+	g.notBegun = map[namedPartition]bool{}
 	for i, p := range of {
 		if code, text := protocol.ErrorOf(errs[i]); code != 0 {
-			g.missing = fmt.Sprintf("partition %d of %s: %s", p.number, p.topic, text)
-		} else if begun[i] {
-			missing = "the partitions are being loaded"
+			g.failure = fmt.Sprintf("partition %d of %s: %s", p.number, p.topic, text)
+		} else if !begun[i] {
+			g.notBegun[p] = true
 		}
 	}
-	return cmp.Or(g.missing, missing)
 }
 
 // namedPartition is a partition of a topic, by the name that a group's coordinator knows.

@@ -23,6 +23,9 @@ type Figures struct {
 	In     float32 `json:"in,omitempty"`
 	Out    float32 `json:"out,omitempty"`
 	Failed float32 `json:"failed,omitempty"` // deliveries
+
+	// Incomplete is true if a part could not be measured, so that none of the figures is known.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // Add adds other figures to these.
@@ -35,6 +38,7 @@ func (f *Figures) Add(other Figures) {
 	f.In += other.In
 	f.Out += other.Out
 	f.Failed += other.Failed
+	f.Incomplete = f.Incomplete || other.Incomplete
 }
 
 // Point is the figures at one moment.
@@ -42,6 +46,14 @@ type Point struct {
 	At int64 `json:"at"` // in seconds since 1970
 	Figures
 	Bytes float32 `json:"bytes,omitempty"` // of all replicas; only in sums
+
+	// Coordinated is for how many of the Coordinators, the partitions of the offsets topic, a node has measured the
+	// groups. The points of all nodes are complete if they have each coordinator once.
+	Coordinated  int `json:"coordinated,omitempty"`
+	Coordinators int `json:"coordinators,omitempty"`
+
+	// NodeMissing is true if Bytes lacks the replicas of a node. Only Sum sets it.
+	NodeMissing bool `json:"-"`
 }
 
 // Group is the figures of a group in a Round.
@@ -129,33 +141,50 @@ const (
 	holds = 120
 )
 
-// Sum joins the points of several nodes into one for each Step of the hour before now. It leaves out
-// the steps for which no node has a point. If only is true, the newest point counts and no other: one
-// node at a time has the figures of a group.
+// Sum joins the points of several nodes into one for each Step of the hour before now. A node that did not respond
+// has no points. Sum leaves out the steps for which no node has a point, but a series always ends with the present
+// step. If only is true, the newest point counts and no other: one node at a time has the figures of a group.
 func Sum(nodes [][]Point, now time.Time, only bool) (sums []Point) {
 	next := make([]int, len(nodes))
+	var current []Point
 	end := (now.Unix() + Step - 1) / Step * Step
 	for at := end - seconds; at <= end; at += Step {
-		var sum Point
+		current = current[:0]
 		for n, points := range nodes {
 			for next[n] < len(points) && points[next[n]].At <= at {
 				next[n]++
 			}
-			if next[n] == 0 || at-points[next[n]-1].At > holds {
-				continue
-			}
-			switch p := points[next[n]-1]; {
-			case !only:
-				sum.Add(p.Figures)
-				sum.At, sum.Bytes = at, sum.Bytes+p.Bytes
-			case p.At > sum.At:
-				sum = p
+			if next[n] > 0 && at-points[next[n]-1].At <= holds {
+				current = append(current, points[next[n]-1])
 			}
 		}
-		if sum.At != 0 {
-			sum.At = at
-			sums = append(sums, sum)
+		var sum Point
+		switch {
+		case len(current) == 0 && (at < end || len(sums) == 0):
+			continue
+		case len(current) == 0:
+			sum = Point{Figures: Figures{Incomplete: true}, NodeMissing: true}
+		case only:
+			sum = slices.MaxFunc(current, func(x, y Point) int { return cmp.Compare(x.At, y.At) })
+		default:
+			sum = total(current, len(nodes))
 		}
+		sum.At = at
+		sums = append(sums, sum)
 	}
 	return sums
+}
+
+// total adds up the points that some of a cluster's nodes have for one step.
+func total(points []Point, nodes int) (sum Point) {
+	var coordinated, coordinators int
+	for _, p := range points {
+		sum.Add(p.Figures)
+		sum.Bytes += p.Bytes
+		coordinated += p.Coordinated
+		coordinators = max(coordinators, p.Coordinators)
+	}
+	sum.Incomplete = sum.Incomplete || coordinated != coordinators
+	sum.NodeMissing = len(points) < nodes
+	return sum
 }

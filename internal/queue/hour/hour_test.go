@@ -44,15 +44,38 @@ func TestSum(t *testing.T) {
 	point := func(after int64, ready, oldest float32) Point {
 		return Point{At: start + after, Figures: Figures{Ready: ready, Oldest: oldest}}
 	}
-	nodes := [][]Point{{point(-1, 1, 5), point(9, 2, 6)}, {point(3, 10, 4), point(13, 20, 9)}, nil}
+	nodes := [][]Point{{point(-1, 1, 5), point(9, 2, 6)}, {point(3, 10, 4), point(13, 20, 9)}}
 	now := time.Unix(start+15, 0)
-	if got, want := Sum(nodes, now, false), []Point{point(0, 1, 5), point(10, 12, 6), point(20, 22, 9)}; !reflect.DeepEqual(got, want) {
+	want := []Point{point(0, 1, 5), point(10, 12, 6), point(20, 22, 9)}
+	want[0].NodeMissing = true
+	if got := Sum(nodes, now, false); !reflect.DeepEqual(got, want) {
 		t.Errorf("the sum is %+v", got)
 	}
 	if got, want := Sum(nodes, now, true), []Point{point(0, 1, 5), point(10, 2, 6), point(20, 20, 9)}; !reflect.DeepEqual(got, want) {
 		t.Errorf("a group that has moved to another node has %+v", got)
 	}
-	if got := Sum(nodes, now.Add(30*time.Minute), false); got[len(got)-1].At > start+13+holds {
-		t.Errorf("old points count until %+v", got[len(got)-1])
+	got := Sum(nodes, now.Add(30*time.Minute), false)
+	if old, present := got[len(got)-2], got[len(got)-1]; old.At > start+13+holds || !present.Incomplete || !present.NodeMissing {
+		t.Errorf("old points count until %+v, and the present is %+v", old, present)
+	}
+}
+
+func TestSumNeedsEachCoordinatorOnce(t *testing.T) {
+	node := func(coordinated int, incomplete bool) []Point {
+		return []Point{{At: start, Figures: Figures{Incomplete: incomplete}, Coordinated: coordinated, Coordinators: 3}}
+	}
+	for name, c := range map[string]struct {
+		nodes      [][]Point
+		incomplete bool
+	}{
+		"all":                        {[][]Point{node(1, false), node(2, false)}, false},
+		"a node was taken over":      {[][]Point{node(1, false), node(2, false), nil}, false},
+		"a node was not taken over":  {[][]Point{node(1, false), node(1, false), nil}, true},
+		"a coordinator has moved":    {[][]Point{node(2, false), node(2, false)}, true},
+		"a group cannot be measured": {[][]Point{node(1, true), node(2, false)}, true},
+	} {
+		if got := Sum(c.nodes, time.Unix(start, 0), false); len(got) != 1 || got[0].Incomplete != c.incomplete {
+			t.Errorf("%s: the sum is %+v", name, got)
+		}
 	}
 }

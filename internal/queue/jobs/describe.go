@@ -83,7 +83,7 @@ func (s *QueueState) countDead(ctx context.Context, c Cluster, mayCount func(Que
 }
 
 // allDeadLetters counts the records of the dead-letter topic that its holder has not finished. Without a holder, all
-// count, and deadUnheld is set. The number is nil if a partition does not report its offsets.
+// count, and deadUnheld is set. The number is nil if a partition cannot be counted.
 func (s *QueueState) allDeadLetters(ctx context.Context, c Cluster) (*int64, error) {
 	f, err := c.Facts(ctx, holderOf(s.DeadTopic), Want{Details: queuewire.Details{Counts: true, Partial: true}})
 	s.deadUnheld = errors.Is(err, kerr.GroupIDNotFound)
@@ -91,6 +91,9 @@ func (s *QueueState) allDeadLetters(ctx context.Context, c Cluster) (*int64, err
 		holder, err := StateOf(&f.Described)
 		if err != nil {
 			return nil, err
+		}
+		if holder.Incomplete {
+			return nil, nil
 		}
 		if holder.Ready != nil {
 			return new(holder.Unfinished()), nil

@@ -21,7 +21,10 @@ type QueueState struct {
 	// Mirror is true if the topic is a mirror, so that the queue delivers nothing.
 	Mirror bool `json:"mirror,omitempty"`
 	// NoTopic is true if the queue's topic was deleted.
-	NoTopic bool   `json:"without_topic,omitempty"`
+	NoTopic bool `json:"without_topic,omitempty"`
+	// Incomplete is true if a partition could not be counted. The queue's counts and Oldest are then nil.
+	Incomplete bool `json:"incomplete,omitempty"`
+
 	Ready   *int64 `json:"ready"`
 	Locked  *int64 `json:"locked"`
 	Delayed *int64 `json:"delayed"`
@@ -204,8 +207,13 @@ func (p *QueuePartition) setView(v *queuewire.View) {
 	}
 }
 
-// Sum adds up the counts of the partitions.
+// Sum adds up the counts of the partitions. If one of them could not be counted, it only sets Incomplete, because a
+// partial sum looks as if jobs were lost.
 func (s *QueueState) Sum() {
+	s.Incomplete = slices.ContainsFunc(s.Partitions, func(p QueuePartition) bool { return p.Note != "" })
+	if s.Incomplete {
+		return
+	}
 	add := func(sum **int64, n *int64) {
 		if n == nil {
 			return

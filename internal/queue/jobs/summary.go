@@ -122,6 +122,8 @@ func (s *QueueSummary) findTroubles(now time.Time) {
 	switch {
 	case s.Mirror:
 		add(OnMirror, false, onMirror)
+	case s.Paused && s.Incomplete:
+		add(Paused, false, "it is paused")
 	case s.Paused:
 		add(Paused, false, "it is paused, with %s ready", units.Plural(count(s.Ready), "job"))
 	case s.hasDead: // a worker would take the dead letters away

@@ -31,6 +31,11 @@ func (s *Service) Describe(ctx context.Context, c Caller, d queuewire.Describe) 
 	if err := s.Allow(c, Need{OpCount, d.Queue}); err != nil {
 		return none, err
 	}
+	if d.Partial && d.Workers { // a description for people, which also needs the group's coordinator
+		if err := s.queues.AwaitMajority(ctx); err != nil {
+			return none, classify(err, Unavailable)
+		}
+	}
 	s.RecentWithin(ctx, queue.ElectionWait)
 	e := s.Definitions().Queue(d.Queue)
 	if !e.Works() || ctx.Err() != nil {
@@ -81,6 +86,9 @@ func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page qu
 		return page, err
 	}
 	defer s.calls.Done()
+	if err := s.queues.AwaitMajority(ctx); err != nil {
+		return page, classify(err, Unavailable)
+	}
 	ctx, stop := s.untilClose(ctx)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, queue.AdminWait)

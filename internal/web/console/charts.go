@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -50,35 +51,47 @@ type chart struct {
 // chartLine is one figure. Tone is the class of its colour.
 type chartLine struct {
 	Label, Tone string
-	of          func(*hour.Point) float32
+	of          func(*hour.Point) (value float32, known bool)
 }
 
 var (
-	readyLine  = chartLine{"Ready", "busy", func(p *hour.Point) float32 { return p.Ready }}
-	laterLine  = chartLine{"Delayed or blocked", "", func(p *hour.Point) float32 { return p.Later }}
-	lockedLine = chartLine{"Locked", "ok", func(p *hour.Point) float32 { return p.Locked }}
-	lagLine    = chartLine{"Lag", "busy", func(p *hour.Point) float32 { return p.Lag }}
-	oldestLine = chartLine{"Oldest", "busy", func(p *hour.Point) float32 { return p.Oldest }}
-	inLine     = chartLine{"In", "busy", func(p *hour.Point) float32 { return p.In }}
-	outLine    = chartLine{"Finished", "ok", func(p *hour.Point) float32 { return p.Out }}
-	failedLine = chartLine{"Failed", "bad", func(p *hour.Point) float32 { return p.Failed }}
-	storedLine = chartLine{"All replicas", "busy", func(p *hour.Point) float32 { return p.Bytes }}
+	readyLine  = chartLine{"Ready", "busy", func(p *hour.Point) (float32, bool) { return p.Ready, !p.Incomplete }}
+	laterLine  = chartLine{"Delayed or blocked", "", func(p *hour.Point) (float32, bool) { return p.Later, !p.Incomplete }}
+	lockedLine = chartLine{"Locked", "ok", func(p *hour.Point) (float32, bool) { return p.Locked, !p.Incomplete }}
+	lagLine    = chartLine{"Lag", "busy", func(p *hour.Point) (float32, bool) { return p.Lag, !p.Incomplete }}
+	oldestLine = chartLine{"Oldest", "busy", func(p *hour.Point) (float32, bool) { return p.Oldest, !p.Incomplete }}
+	inLine     = chartLine{"In", "busy", func(p *hour.Point) (float32, bool) { return p.In, !p.Incomplete }}
+	outLine    = chartLine{"Finished", "ok", func(p *hour.Point) (float32, bool) { return p.Out, !p.Incomplete }}
+	failedLine = chartLine{"Failed", "bad", func(p *hour.Point) (float32, bool) { return p.Failed, !p.Incomplete }}
+	storedLine = chartLine{"All replicas", "busy", func(p *hour.Point) (float32, bool) { return p.Bytes, !p.NodeMissing }}
 )
 
 func (l chartLine) called(label, tone string) chartLine { return chartLine{label, tone, l.of} }
 
 // Now returns the newest figure of a line.
-func (c chart) Now(l chartLine) string { return c.Unit.format(l.of(&c.points[len(c.points)-1])) }
+func (c chart) Now(l chartLine) string {
+	value, known := l.of(&c.points[len(c.points)-1])
+	if !known {
+		return "unknown"
+	}
+	return c.Unit.format(value)
+}
 
 // Summary is the chart in words, for screen readers.
 func (c chart) Summary() string {
 	text := c.Title + " in the last hour."
 	for _, l := range c.Lines {
-		least, most := l.of(&c.points[0]), l.of(&c.points[0])
+		var values []float32
 		for i := range c.points {
-			least, most = min(least, l.of(&c.points[i])), max(most, l.of(&c.points[i]))
+			if value, known := l.of(&c.points[i]); known {
+				values = append(values, value)
+			}
 		}
-		text += fmt.Sprintf(" %s: %s at first, lowest %s, highest %s, now %s.", l.Label, c.Unit.format(l.of(&c.points[0])), c.Unit.format(least), c.Unit.format(most), c.Now(l))
+		text += " " + l.Label + ": "
+		if len(values) > 0 {
+			text += fmt.Sprintf("%s at first, lowest %s, highest %s, ", c.Unit.format(values[0]), c.Unit.format(slices.Min(values)), c.Unit.format(slices.Max(values)))
+		}
+		text += "now " + c.Now(l) + "."
 	}
 	return text
 }
@@ -96,7 +109,11 @@ func (c chart) JSON() string {
 		}
 		columns[0] = append(columns[0], strconv.FormatInt(p.At, 10))
 		for k, l := range c.Lines {
-			columns[k+1] = append(columns[k+1], strconv.FormatFloat(float64(l.of(p)), 'g', 4, 32))
+			cell := "null"
+			if value, known := l.of(p); known {
+				cell = strconv.FormatFloat(float64(value), 'g', 4, 32)
+			}
+			columns[k+1] = append(columns[k+1], cell)
 		}
 	}
 	joined := make([]string, len(columns))
@@ -109,12 +126,15 @@ func (c chart) JSON() string {
 // charts is a row of charts of one hour.
 type charts struct {
 	Charts  []chart // none while there are no points
-	Missing string  // which nodes have sent nothing
+	Missing string  // why figures are unknown
 }
 
 func chartsOf(h queueapi.Hour, all ...chart) (c charts) {
 	if len(h.Silent) > 0 {
 		c.Missing = fmt.Sprintf("Statistics from %s are missing. A node sends no statistics if it is down or has console.enable=false.", admin.NodesText(h.Silent))
+	}
+	if len(h.Points) > 0 && h.Points[len(h.Points)-1].Incomplete {
+		c.Missing = strings.TrimSpace("The current figures are unknown, because not all partitions and groups could be measured. " + c.Missing)
 	}
 	for _, one := range all {
 		if one.points = h.Points; len(h.Points) > 0 {

@@ -44,11 +44,6 @@ func (g groupView) Topics() (topics []string) {
 	return slices.Compact(topics)
 }
 
-// LagKnown reports whether the lag of every partition is known. It is not where members have committed nothing.
-func (g groupView) LagKnown() bool {
-	return !slices.ContainsFunc(g.Partitions, func(p admin.GroupPartition) bool { return p.Lag == nil })
-}
-
 // Address returns a member's host without the slash that Kafka puts before it.
 func (groupView) Address(host string) string { return strings.TrimPrefix(host, "/") }
 

@@ -2,6 +2,8 @@ package console
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strconv"
@@ -77,24 +79,37 @@ type healthView struct {
 	Risks    []finding.Finding // what the loss of a node or rack would stop
 	Errors   []string          // what could not be checked
 	Cluster  *admin.Status
-	Queues   int
+	Queues   *int // nil: they cannot be listed
 	Empty    bool // there are no topics
 }
+
+var errNoMetadata = errors.New("the cluster's metadata has no leader")
 
 func (r *request) health() error {
 	var view healthView
 	var found []finding.Finding
+	counting, stopCounting := context.WithCancelCause(r.ctx)
+	defer stopCounting(nil)
 	var checking sync.WaitGroup
-	checking.Go(func() { found = r.gatherFindings(&view) })
-	queues, active, queuesErr := r.summarizeQueues()
+	checking.Go(func() {
+		found = r.gatherFindings(&view)
+		if s := view.Cluster; s != nil && s.Metadata != nil && s.Metadata.Leader < 0 {
+			stopCounting(errNoMetadata) // the list would wait for a leader, and hold up the explanation
+		}
+	})
+	queues, active, queuesErr := r.summarizeQueues(counting)
+	if queuesErr != nil && errors.Is(context.Cause(counting), errNoMetadata) {
+		queuesErr = errNoMetadata
+	}
 	checking.Wait()
 	if len(active.silent) > 0 {
 		view.Errors = append(view.Errors, "It is not known whether the groups on "+admin.NodesText(active.silent)+" are stuck or falling behind, because no report was received. Check that all nodes are running.")
 	}
 	if queuesErr != nil {
 		view.Errors = append(view.Errors, "The queues cannot be checked. "+errorText(queuesErr))
-	} else if view.Queues = len(queues); view.Queues == 0 {
-		view.Empty = view.Cluster != nil && view.Cluster.UserTopics == 0 // the status also has those that ACLs hide
+	} else {
+		view.Queues = new(len(queues))
+		view.Empty = len(queues) == 0 && view.Cluster != nil && view.Cluster.UserTopics == 0 // the status also has those that ACLs hide
 	}
 	if queuesErr == nil { // the queues' own lines report these, with counts and links to the jobs
 		found = slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool { return f.Source == finding.DeadJobs || f.Source == finding.Failing })

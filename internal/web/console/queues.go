@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -82,16 +83,16 @@ type activeGroups struct {
 	silent []int32
 }
 
-func (r *request) summarizeQueues() (_ []jobs.QueueSummary, active activeGroups, err error) {
-	if active.advice, active.silent, err = r.queues.ActiveGroups(r.ctx, r.caller); err != nil {
+func (r *request) summarizeQueues(ctx context.Context) (_ []jobs.QueueSummary, active activeGroups, err error) {
+	if active.advice, active.silent, err = r.queues.ActiveGroups(ctx, r.caller); err != nil {
 		return nil, active, err
 	}
 	began := time.Now()
-	states, err := admin.ListQueues(r.ctx, r.admin)
+	states, err := admin.ListQueues(ctx, r.admin)
 	if err != nil {
 		return nil, active, err
 	}
-	queues := jobs.Summarize(r.ctx, r.cluster(), states, active.advice)
+	queues := jobs.Summarize(ctx, r.cluster(), states, active.advice)
 	r.findHolders(queues)
 	r.console.kept.keep(&keptList{r.caller, began, queues})
 	return queues, active, nil
@@ -106,6 +107,15 @@ type queueRow struct {
 	Link    queueLink
 	Workers int
 	In, Out float64
+}
+
+// Measured reports whether In and Out are known. A group without advice is idle, unless its coordinator has not
+// responded, in which case it has no State either.
+func (q queueRow) Measured() bool {
+	if q.Scaling != nil {
+		return !q.Scaling.Incomplete
+	}
+	return q.State != "" || q.NoTopic
 }
 
 // gravity is 2 for a queue with a grave trouble, 1 with another, and 0 without.

@@ -46,7 +46,7 @@ func (k *keptQueues) of(c queueapi.Caller) *keptList {
 func (r *request) listedQueues() (queues []jobs.QueueSummary, counted time.Time, err error) {
 	list := r.console.kept.of(r.caller)
 	if list == nil {
-		queues, _, err = r.summarizeQueues()
+		queues, _, err = r.summarizeQueues(r.ctx)
 		return queues, counted, err
 	}
 	return slices.DeleteFunc(slices.Clone(list.queues), func(s jobs.QueueSummary) bool { return !r.may(queue.OpCount, s.Topic, s.Group) }), list.at, nil

@@ -119,11 +119,11 @@ func (s *Scaler) call(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if method == "IsActive" && (active(a) || a.State != advice.Unknown) { // not seen is not absent
+	if method == "IsActive" && knowsActivity(a) {
 		return writeMessage(w, isActive(active(a)))
 	}
 	// A new coordinator only has a head count, perhaps from the middle of a restart. After an error KEDA keeps its pods.
-	if a.State == advice.Unknown || a.State == advice.Watching && a.Consumers > 0 {
+	if !knowsBacklog(a) || a.State == advice.Watching && a.Consumers > 0 {
 		return &status{unavailable, a.Reason}
 	}
 	return writeMessage(w, metric(name, metricValue(a, each)))
@@ -154,8 +154,17 @@ func (s *Scaler) advice(ctx context.Context, group string) (*advice.Advice, erro
 	return a, err
 }
 
-// active reports whether a workload should have at least one replica. While that is not known, the
-// current replicas are kept.
+// knowsBacklog reports whether the advice rests on all partitions. Nodes before 0.9 report only the state. A group
+// that reads at the source of a mirror has no backlog in this cluster.
+func knowsBacklog(a *advice.Advice) bool {
+	return a.State == advice.Mirrored || a.State != advice.Unknown && !a.Incomplete
+}
+
+// knowsActivity reports whether KEDA may be given the result of active. KEDA removes all pods of an inactive
+// workload, at once if its cooldown has passed during an outage, so that result needs a known backlog.
+func knowsActivity(a *advice.Advice) bool { return active(a) || knowsBacklog(a) }
+
+// active reports whether a workload should have at least one replica.
 func active(a *advice.Advice) bool {
 	if a.State == advice.Mirrored { // the waiting records are being processed at the source
 		return a.Consumers > 0
@@ -187,7 +196,7 @@ func (s *Scaler) stream(w http.ResponseWriter, r *http.Request, group string) er
 		if err != nil {
 			return err
 		}
-		if now := active(a); !told || now != last {
+		if now := active(a); knowsActivity(a) && (!told || now != last) {
 			if err := writeMessage(w, isActive(now)); err != nil {
 				return err
 			}

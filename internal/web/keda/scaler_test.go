@@ -135,6 +135,30 @@ func TestStream(t *testing.T) {
 	})
 }
 
+// KEDA removes all pods if a poll or a stream says "inactive", and keeps them after an error.
+func TestUnknownBacklogIsNeverInactive(t *testing.T) {
+	for name, unknown := range map[string]advice.Advice{
+		"a partition has just lost its leader": {State: advice.OK, Incomplete: true},
+		"the coordinator is new":               {State: advice.Watching, Incomplete: true},
+		"the coordinator runs 0.8":             {State: advice.Unknown},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				done := make(chan struct{})
+				time.AfterFunc(time.Minute, func() { close(done) })
+				s := &Scaler{Done: done, Advice: func(context.Context, string) (*advice.Advice, error) { return &unknown, nil }}
+				group := ref("group", "g")
+				metrics := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), group)
+				for method, request := range map[string][]byte{"IsActive": group, "StreamIsActive": group, "GetMetrics": metrics} {
+					if messages, status, _ := call(t, s, method, request); len(messages) > 0 || status != "14" {
+						t.Errorf("%s returns %q, status %s", method, messages, status)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestOtherClientsAreTold(t *testing.T) {
 	w := httptest.NewRecorder()
 	(&Scaler{}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, Path+"IsActive", http.NoBody))

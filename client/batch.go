@@ -124,41 +124,60 @@ func (c *Client) handleBatch(ctx context.Context, batch []*Message, handler Batc
 	for _, m := range batch {
 		m.in.result.start()
 	}
-	failed := handler(ctx, slices.Clone(batch)) // the handler may filter or sort its slice
+	reported := handler(ctx, slices.Clone(batch)) // the handler may filter or sort its slice
 	returned = true
+	failed := c.failuresIn(batch, reported)
 	cancelled := errors.Is(context.Cause(ctx), ErrCancelled)
 	// The handler may have returned before it reached the messages that it does not report.
 	unreached := errors.Is(context.Cause(ctx), ErrLost)
 	if batch[0].isOfStream() {
 		markUnfinished(batch, failed)
 	}
-	known := 0
 	var errs []error
 	for _, m := range batch {
 		err, ok := failed[m]
 		if ok {
-			known++
 			err = usableError(err)
 			errs = append(errs, err)
 			if err == nil {
 				err = errors.New("it was reported as failed")
 			}
 		}
-		if cancelled && err != nil && !isVerdict(err) { // drivers often do not wrap the context's error
-			m.GiveBack()
+		if cancelled && err != nil && !isVerdict(err) && !errors.Is(m.in.stopped(), ErrRanTooLong) { // drivers often do not wrap the context's error
+			m.decide(verdict{kind: release, delay: interrupted, reason: otherJobStopped})
 		}
 		if unreached && err == nil && m.in.stopped() == nil {
-			m.decide(verdict{kind: release, delay: interrupted, reason: "another job of its batch was stopped"})
+			m.decide(verdict{kind: release, delay: interrupted, reason: otherJobStopped})
 		}
 		c.conclude(ctx, m, err, o)
-	}
-	if known < len(failed) {
-		c.log.Error("a batch handler reported failures for messages that are not in its batch", "queue", batch[0].Topic, "count", len(failed)-known)
 	}
 	end(errors.Join(errs...))
 	for _, m := range batch { // only now, so that their acks can share requests
 		m.awaitLargeResult(ctx)
 	}
+}
+
+const otherJobStopped = "another job of its batch was stopped"
+
+// failuresIn returns a handler's failures by the messages of its batch, because the handler may have reported copies.
+// If it has reported any other message, it is unknown which ones are done, so all have failed.
+func (c *Client) failuresIn(batch []*Message, reported Failed) Failed {
+	if len(reported) == 0 {
+		return nil
+	}
+	originals := make(map[*incoming]*Message, len(batch))
+	for _, m := range batch {
+		originals[m.in] = m
+	}
+	failed := make(Failed, len(reported))
+	for m, err := range reported {
+		if m == nil || originals[m.in] == nil {
+			c.log.Error("a batch handler reported a failure for a message that is not in its batch, so the whole batch has failed", "queue", batch[0].Topic)
+			return AllFailed(batch, errors.New("the handler reported a failure for a message that is not in its batch"))
+		}
+		failed[originals[m.in]] = err
+	}
+	return failed
 }
 
 // markUnfinished is for a stream's batch. If any of its messages has failed, the handler may have stopped there, and the

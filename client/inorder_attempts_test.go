@@ -157,3 +157,24 @@ func TestTypedStreamHandlerSeesTombstones(t *testing.T) {
 		}
 	}
 }
+
+func TestFailureOfAnUnknownMessageFailsItsBatch(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	publish(t, b.Client(), "events", "a", "b")
+	var batches []string
+	handler := func(_ context.Context, batch []*client.Message) client.Failed {
+		batches = append(batches, valuesOf(batch))
+		if len(batches) == 1 {
+			return client.Failed{&client.Message{Value: batch[1].Value}: errors.New("the database is busy")}
+		}
+		return nil
+	}
+	options := client.Options{BatchSize: 2, BatchWait: time.Hour, Backoff: func(int) time.Duration { return time.Millisecond }}
+	stop := work(t, func(ctx context.Context) error { return b.Client().SubscribeBatchInOrder(ctx, "events", handler, options) })
+	b.AwaitCaughtUp("events", "events")
+	stop()
+	if want := []string{"a b", "a", "b"}; !slices.Equal(batches, want) {
+		t.Errorf("the batches are %q, want %q", batches, want)
+	}
+}

@@ -204,3 +204,26 @@ func resultsOnceWhileBrokersFail(t *testing.T) {
 	stop()
 	wantOnce(t, results, count)
 }
+
+func TestBatchThatACancellationInterruptsHasUsedItsRatePermits(t *testing.T) {
+	t.Parallel()
+	b := fanfoldtest.Start(t)
+	c := b.Client()
+	must(t, c.CreateQueue(t.Context(), "jobs", client.QueueOptions{Partitions: 1, Rate: "3/1h", Configs: map[string]string{"fanfold.delivery.paced": "false"}}))
+	publish(t, c, "jobs", "cancelled", "1", "2")
+	batches := make(chan []*client.Message, 3)
+	work(t, func(ctx context.Context) error {
+		return c.SubscribeBatch(ctx, "jobs", func(ctx context.Context, batch []*client.Message) client.Failed {
+			batches <- batch
+			<-ctx.Done()
+			return client.AllFailed(batch, ctx.Err())
+		}, client.Options{BatchSize: 3, BatchWait: time.Hour})
+	})
+	batch := <-batches
+	_, err := c.Jobs("").CancelRunning(t.Context(), batch[0].Name())
+	must(t, err)
+	eventually(t, "the other job counts as interrupted, and not as unstarted", func() bool {
+		job, err := c.Jobs("").Get(t.Context(), batch[1].Name())
+		return err == nil && job.History != nil && len(job.History.Attempts) > 0 && job.History.Attempts[0].Outcome == "interrupted"
+	})
+}

@@ -746,7 +746,7 @@ class Retiring(Processes):
         worker = self.worker("--concurrency 2")
         [holding] = self.events("hold")
         self.enqueue("hold", gate="never")
-        self.await_log("gets no more jobs")
+        self.await_log("will be replaced")
         self.enqueue("quick")
         self.assertNotEqual(self.events("quick")[0]["pid"], holding["pid"])
         self.write("gate")
@@ -762,7 +762,7 @@ class Retiring(Processes):
             self.enqueue("hold", "other")
             self.events("hold", 2 * count - 1)
             self.enqueue("hold", gate="never")
-            self.await_log("gets no more jobs", count)
+            self.await_log("will be replaced", count)
         self.write("gate")
         self.broker.await_success("other")
         self.assertEqual(len(self.events("hold")), 4)
@@ -773,7 +773,7 @@ class Retiring(Processes):
         self.worker("--concurrency 2")
         self.events("hold")
         job = self.enqueue("hold", gate="late")
-        self.await_log("gets no more jobs")
+        self.await_log("will be replaced")
         self.soon(lambda: self.client.job(job).state == "delayed")
         self.write("late")
         self.broker.await_success("q")
@@ -992,7 +992,7 @@ class Pooling(Processes):
         self.worker("--concurrency 2")
         [holding] = self.events("hold")
         self.enqueue("hold", gate="never")
-        self.await_log("gets no more jobs")
+        self.await_log("will be replaced")
         self.enqueue("quick", "other")
         self.assertEqual(self.events("quick")[0]["pid"], holding["pid"])
         self.write("gate")
@@ -1023,6 +1023,20 @@ class Pooling(Processes):
 
     def test_the_only_possible_process_keeps_working_above_the_memory_limit(self):
         self.works_beside_long_jobs_in_the_only_possible_process("--concurrency 2 --max-memory 150MiB", "grow")
+
+    def test_the_only_possible_process_gets_no_jobs_at_twice_the_memory_limit(self):
+        self.write("app.py", APPLICATION + LOCK_ON_IMPORT)
+        self.client.declare("q", max_deliveries=1)
+        self.enqueue("hold", "other", gate="first")
+        self.worker("--concurrency 2 --max-memory 90MiB")
+        [holding] = self.events("hold")
+        job = self.enqueue("grow")
+        self.write("gate")
+        self.soon(lambda: self.client.job(job).state in ("finished", "dead"))
+        self.enqueue("bystander")
+        self.await_log("waits, because")
+        self.write("first")
+        self.assertNotEqual(self.events("bystander")[0]["pid"], holding["pid"])
 
     def test_the_only_possible_process_keeps_working_after_its_number_of_tasks(self):
         self.works_beside_long_jobs_in_the_only_possible_process("--concurrency 2 --max-tasks-per-child 1", "quick")

@@ -37,6 +37,10 @@ def _on_unhandled_signal(number: int, _: object) -> None:
         signal.raise_signal(signal.SIGTERM)
 
 
+# Why the process should be replaced, and whether further jobs would endanger its running ones.
+Problem = tuple[str, bool]
+
+
 def _excess_memory(limit: float) -> str | None:
     if limit == math.inf:  # saves a system call for each job
         return None
@@ -142,11 +146,14 @@ class TaskProcess:
         if monotonic() - call.since > START_WITHIN and call.claim():
             self._ended(call)
 
-    def _problem(self) -> str | None:
+    def _problem(self) -> Problem | None:
         """Returns why this process should get no more jobs."""
         if signalled() and not self._shutdown:
-            return "has received a signal to stop"
-        return self._monitor.thread_problem() or _excess_memory(self._max_memory)
+            return "has received a signal to stop", False
+        if excess := _excess_memory(self._max_memory):
+            return excess, bool(_excess_memory(2 * self._max_memory))
+        threads = self._monitor.thread_problem()
+        return (threads, False) if threads else None
 
     def _start(self, taken: Json, outcomes: bool, keep_results: bool, is_last_attempt: bool) -> None:
         self._log_errors()  # this job may end the process
@@ -158,7 +165,7 @@ class TaskProcess:
         try:
             self._handlers.start(call, len(self._calls))
         except RuntimeError as error:  # `_check` returns the job, after a pause that prevents a busy loop
-            self._send("beat", 0, [], f"cannot start a thread ({error})")
+            self._send("beat", 0, [], (f"cannot start a thread ({error})", False))
 
     def _stop(self, receipt: str, code: str, message: str, is_sure: bool, ran_too_long: bool) -> None:
         if call := self._calls.get(receipt):

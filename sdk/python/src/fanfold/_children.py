@@ -79,6 +79,7 @@ class Child:
         self._blocked_for = 0.0
         self._blocked_jobs: list[str] = []  # the receipts of those that need the event loop
         self._jobs_done = 0
+        self._is_endangered = False  # it has used twice --max-memory, so more jobs could get it killed
         self._beat_at = 0.0
         self._options = options
         self._changed = changed
@@ -131,7 +132,7 @@ class Child:
         """
         acceptable_pause = PAUSE_SHARE * self._retiring_for
         has_long_job = any(run.age > acceptable_pause for run in self.runs.values() if not run.is_abandoned)
-        return self._can_run_jobs and has_long_job
+        return self._can_run_jobs and has_long_job and not self._is_endangered
 
     @property
     def _can_run_jobs(self) -> bool:
@@ -163,34 +164,35 @@ class Child:
         self._silent_for = 0
         self._changed()
 
-    def _beat(self, blocked_for: float, blocked_jobs: list[str], problem: str | None) -> None:
+    def _beat(self, blocked_for: float, blocked_jobs: list[str], problem: tuple[str, bool] | None) -> None:
         self._silent_for = 0
         self._blocked_for = blocked_for
         self._blocked_jobs = blocked_jobs
         if problem:
-            self.retire(problem)
+            self.retire(*problem)
 
     def _returned(self, receipt: str, result: list[Any] | None) -> None:
         lease = self.runs[receipt].lease
         lease.outcome = ACK
         lease.result = Result(result[0].encode(), *result[1:]) if result else None
 
-    def _ended(self, receipt: str, end: Json, problem: str | None) -> None:
+    def _ended(self, receipt: str, end: Json, problem: tuple[str, bool] | None) -> None:
         run = self.runs[receipt]
         self._silent_for = 0
         self._jobs_done += 1
         self.is_retiring |= self._jobs_done >= self._options.max_tasks_per_child
         if problem:
-            self.retire(problem)
+            self.retire(*problem)
         if end.get("has_succeeded"):
             self._returned(receipt, end["result"])
         self.remove(run)
         run.finish(end)
 
-    def retire(self, problem: str) -> None:
+    def retire(self, problem: str, is_dangerous: bool = False) -> None:
         if not self.is_retiring and not self.ended_because:
-            log.warning("worker process %d %s, so it gets no more jobs", self.process.pid, problem)
+            log.warning("worker process %d %s, so it will be replaced", self.process.pid, problem)
         self.is_retiring = True
+        self._is_endangered |= is_dangerous
 
     def supervise(self, elapsed: float, start_time: float) -> None:
         """`start_time` is how long an import may take without counting as a freeze."""

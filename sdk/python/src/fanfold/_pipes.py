@@ -16,7 +16,7 @@ import termios
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-PROTOCOL = 1  # raise it with any change of the messages, because a new child may run a newer library than its holder
+PROTOCOL = 2  # raise it with any change of the messages, because a new child may run a newer library than its holder
 BEAT = 0.25  # a child reports its state at this interval
 PART = select.PIPE_BUF - 32
 

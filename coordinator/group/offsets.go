@@ -24,6 +24,7 @@ type committed struct {
 	offset      int64
 	metadata    string
 	at          int64    // ms
+	previous    int64    // ms of the commit before this one; 0: not known. It is not stored, but follows from the log
 	expires     int64    // ms; -1: by the broker's retention
 	topic       [16]byte // the topic's id; zero: not known
 	logEpoch    int32    // the partition's leader epoch at the commit, or at the last check; 0: not known
@@ -94,6 +95,17 @@ func (m *Machine) setOffset(g *group, topic string, c committed) {
 	m.putOffset(g, topic, c)
 }
 
+// previousOf returns the value of previous for the commit that replaces c.
+func (c *committed) previousOf(next *committed) int64 {
+	switch {
+	case c.copied || next.copied: // a mirror is no reader
+		return 0
+	case c.at == next.at: // the same commit is written again
+		return c.previous
+	}
+	return c.at
+}
+
 func (m *Machine) putOffset(g *group, topic string, c committed) {
 	t := g.offsets.topics[topic]
 	if t == nil {
@@ -105,6 +117,7 @@ func (m *Machine) putOffset(g *group, topic string, c committed) {
 	}
 	i, ok := t.index(c.partition)
 	if ok {
+		c.previous = t.partitions[i].previousOf(&c)
 		t.partitions[i] = c
 		return
 	}

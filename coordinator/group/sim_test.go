@@ -598,6 +598,7 @@ func offsetsDurable(g *group) string {
 	var b bytes.Buffer
 	for _, topic := range g.offsets.names() {
 		for _, c := range g.offsets.topics[topic].partitions {
+			c.previous = 0 // it is not durable: compaction removes the earlier commit
 			fmt.Fprintf(&b, "%s %+v\n", topic, c)
 		}
 	}

@@ -3,6 +3,7 @@ package group
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/fanfold/fanfold/coordinator/stored"
 )
@@ -16,6 +17,10 @@ type Usage struct {
 	// Subscribed has the topics of a consumer group's members, in no order.
 	Subscribed []string
 	Others     []stored.ShareTopicPartitions // what is left out of Begun
+	// CommittedAlone is when an offset was committed for the last time but one, if the group has had no members since.
+	// Otherwise it is zero. Repeated commits without members come from a reader that assigns its partitions, whereas a
+	// single one may be an operator's reset.
+	CommittedAlone time.Time
 }
 
 // Usages yields all groups, in no order.
@@ -51,9 +56,25 @@ func (m *Machine) Usages(yield func(Usage) bool) {
 				}
 				return !reads
 			})
+		} else {
+			u.CommittedAlone = g.committedAlone()
 		}
 		if !yield(u) {
 			return
 		}
 	}
+}
+
+// committedAlone returns Usage.CommittedAlone for a group without members.
+func (g *group) committedAlone() time.Time {
+	var newest int64
+	for _, t := range g.offsets.topics {
+		for i := range t.partitions {
+			newest = max(newest, t.partitions[i].previous)
+		}
+	}
+	if emptySince, _ := g.expiresSince(); newest <= emptySince {
+		return time.Time{}
+	}
+	return time.UnixMilli(newest)
 }

@@ -27,6 +27,8 @@ type Reading struct {
 	Drain       time.Duration // the target time to clear a backlog; 0: DefaultDrain
 	Missing     string        // the data that could not be collected; empty: none is missing
 	Uncounted   bool          // what is missing is some of Workers
+	// CommittedAlone is set if readers commit without being members. See group.Usage.
+	CommittedAlone time.Time
 }
 
 // PartitionReading is a partition that the group reads.
@@ -99,10 +101,6 @@ type Meter struct {
 	processes processes
 	advanced  time.Time // when a consumer group last committed progress in any partition
 
-	hadMembers     bool      // at the last reading of a consumer group
-	committedAlone time.Time // when it last committed progress without having members
-	commitsAlone   int       // how often it has done so, with less than assignedFor in between
-
 	queues map[string]*stallDetector // by topic
 }
 
@@ -153,7 +151,7 @@ func (m *Meter) Read(r *Reading) Sample {
 		return s
 	}
 	s.Partitions = len(r.Partitions)
-	m.findAssignedReader(&s)
+	s.Assigned = r.At.Sub(r.CommittedAlone) < assignedFor
 	if w.moved == 0 && s.Done > 0 {
 		// No partition that is behind has moved, while the others keep up. More consumers would not help them,
 		// and their consumers say nothing about the speed of the others.
@@ -181,23 +179,9 @@ func (m *Meter) Read(r *Reading) Sample {
 	return s
 }
 
-// assignedFor is how long a commit without members counts as a reader. Flink commits only at its checkpoints, which can
-// be many minutes apart.
+// assignedFor is how long Reading.CommittedAlone counts as a reader. Flink commits only at its checkpoints, which can be
+// many minutes apart.
 const assignedFor = 30 * time.Minute
-
-// findAssignedReader recognizes a reader that assigns its partitions, and so commits without joining the group. That
-// takes two commits, because a single one may be an operator's reset.
-func (m *Meter) findAssignedReader(s *Sample) {
-	if s.Consumers > 0 || s.At.Sub(m.committedAlone) >= assignedFor {
-		m.commitsAlone = 0
-	}
-	if s.Done > 0 && s.Consumers == 0 && !m.hadMembers { // otherwise it is the last commit of a member that has left
-		m.committedAlone = s.At
-		m.commitsAlone++
-	}
-	m.hadMembers = s.Consumers > 0
-	s.Assigned = m.commitsAlone > 1
-}
 
 // walk sums the progress of a group's partitions during one call of Read.
 type walk struct {

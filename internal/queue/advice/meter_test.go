@@ -183,8 +183,9 @@ func TestQueueIsNotExpectedToCommit(t *testing.T) {
 func TestReaderThatAssignsItsPartitions(t *testing.T) {
 	var meter Meter
 	var tracker Tracker
+	var alone time.Time
 	read := func(minute, committed int64) Advice {
-		return tracker.Add(meter.Read(&Reading{At: epoch.Add(time.Duration(minute) * time.Minute), Partitions: []PartitionReading{
+		return tracker.Add(meter.Read(&Reading{At: epoch.Add(time.Duration(minute) * time.Minute), CommittedAlone: alone, Partitions: []PartitionReading{
 			{End: 100 * minute, Committed: committed, Lag: 100*minute - committed},
 		}}))
 	}
@@ -193,6 +194,7 @@ func TestReaderThatAssignsItsPartitions(t *testing.T) {
 		t.Errorf("after a single commit it is %s: %s", a.State, a.Text)
 	}
 	for minute := int64(10); minute <= 60; minute++ {
+		alone = epoch.Add(time.Duration(minute/10-1) * 10 * time.Minute)
 		if a := read(minute, 1000*(minute/10)); a.State != OK || !strings.Contains(a.Text, "assign their own partitions") {
 			t.Fatalf("after %d minutes it is %s: %s", minute, a.State, a.Text)
 		}

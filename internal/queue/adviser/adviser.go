@@ -332,7 +332,7 @@ func wholeTopics(image *cluster.Image, u *group.Usage) []group.OffsetInfo {
 
 // advise takes a reading of a group.
 func (r *adviceRound) advise(u *group.Usage) {
-	reading := advice.Reading{At: r.now, Consumers: u.Members, AtSource: r.source.reason(u)}
+	reading := advice.Reading{At: r.now, Consumers: u.Members, AtSource: r.source.reason(u), CommittedAlone: u.CommittedAlone}
 	topics := []string{}
 	for _, o := range u.Offsets {
 		p, ok := coordinators.PositionOf(r.image.Topic(o.Topic), o, r.each)

@@ -57,6 +57,9 @@ func newNodeStats(reg prometheus.Registerer, n *Node) *nodeStats {
 	s.lagRecords = prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fanfold_replication_lag_records", Help: "Records that the follower furthest behind lacks, of the partitions led by this node.",
 	}, func() float64 { _, _, records := n.replicationLag(); return float64(records) })
+	tooFew := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fanfold_partitions_under_min_insync", Help: "Partitions led by this node that refuse writes with acks=all, because too few replicas are in sync.",
+	}, func() float64 { return float64(n.underMinInSync()) })
 	level := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fanfold_cluster_feature_level", Help: "Level of behaviour that all nodes of the cluster have agreed upon; 0 before this node is of one.",
 	}, func() float64 { return float64(n.machine.Image().FeatureLevel()) })
@@ -69,7 +72,7 @@ func newNodeStats(reg prometheus.Registerer, n *Node) *nodeStats {
 		return 0
 	})
 	if reg != nil {
-		reg.MustRegister(level, pending, s.syncSeconds, s.syncFiles, s.scrubbed, s.corruptions, s.offline,
+		reg.MustRegister(level, pending, tooFew, s.syncSeconds, s.syncFiles, s.scrubbed, s.corruptions, s.offline,
 			s.leaderless, s.underReplicated, s.lagSeconds, s.lagRecords, riskCollector{n})
 	}
 	return s
@@ -85,6 +88,17 @@ func (n *Node) leaderless() int {
 			}
 		}
 	}
+	return count
+}
+
+// underMinInSync counts the partitions that this node leads and that have fewer replicas in sync than a write needs.
+func (n *Node) underMinInSync() int {
+	count := 0
+	n.eachReplica(func(r *localReplica) {
+		if _, leads := r.group.Replicas(); leads && len(n.Leader(r.topic, r.number).InSync) < r.part.MinInSync() {
+			count++
+		}
+	})
 	return count
 }
 

@@ -21,6 +21,7 @@ groups:
           summary: "No backup of this cluster has ever succeeded"
           description: "Schedule fanfold backup create, or check why it fails. Silence this alert if the cluster needs no backups."
 
+      # Lower the threshold if your certificates are short-lived.
       - alert: FanfoldCertificateExpiresSoon
         expr: fanfold_certificate_expiry_seconds{job="fanfold"} - time() < 14 * 86400
         for: 10m
@@ -28,6 +29,13 @@ groups:
         annotations:
           summary: "The certificate of the {{ $labels.listener }} listener on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Renew the certificate. New connections fail once it has expired."
+
+      - alert: FanfoldCertificateExpired
+        expr: fanfold_certificate_expiry_seconds{job="fanfold"} < time()
+        labels: {severity: page}
+        annotations:
+          summary: "The certificate of the {{ $labels.listener }} listener on {{ $labels.instance }} has expired"
+          description: "New connections fail. Replace the certificate's files, which the node reloads by itself."
 
       - alert: FanfoldTieredStorageFails
         expr: fanfold_tiered_failing{job="fanfold"} > 0
@@ -77,6 +85,14 @@ groups:
         annotations:
           summary: "{{ $value }} partitions can be neither read nor written"
           description: "fanfold cluster status lists the partitions and the remedy."
+
+      - alert: FanfoldPartitionsRefuseWrites
+        expr: sum by (job, namespace) (fanfold_partitions_under_min_insync{job="fanfold"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} partitions have fewer replicas in sync than min.insync.replicas"
+          description: "Writes with acks=all fail. fanfold cluster status shows which node is down or behind."
 
       - alert: FanfoldReplicasOffline
         expr: fanfold_partitions_offline{job="fanfold"} > 0
@@ -161,10 +177,10 @@ groups:
       - alert: FanfoldTransactionOpen
         expr: fanfold_oldest_transaction_seconds{job="fanfold"} > 1800
         for: 5m
-        labels: {severity: ticket}
+        labels: {severity: page}
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}"
-          description: "Readers of committed records wait for its end. fanfold_partition_undecided_records shows the partitions."
+          description: "Queues and other readers of committed records wait for its end. fanfold_partition_undecided_records shows the partitions."
 
       - alert: FanfoldOpenFiles
         expr: process_open_fds{job="fanfold"} / process_max_fds{job="fanfold"} > 0.8

@@ -4,6 +4,7 @@
 staticcheck_version=v0.8.2
 golangci_version=v2.15.0
 actionlint_version=v1.7.12
+prometheus_version=v0.316.0 # of its Go module; that is release 3.16
 govulncheck_version=v1.11.0
 helm_version=4.2.0
 kubernetes_version=1.34.3
@@ -36,6 +37,9 @@ exposed_trees=(./broker ./protocol ./internal/gateway ./internal/formats/amqp ./
 
 # Packages whose fuzz targets run a server or a log for each input. They get a tenth of the inputs.
 slow_fuzzers=(./broker ./internal/gateway/httpapi ./log ./replication/peer)
+
+# The tests of the alerts. Unlike the other tests with the tag processes, they need the tag synctests.
+alarms=./internal/testing/simtest/alarms
 
 # by_form GATE FULL LONG prints the argument for the form of this run.
 by_form() {
@@ -225,15 +229,27 @@ process_tests() {
   grep -lE "$(needs_tag processes)" "$1"/*_test.go | xargs sed -nE 's/^func ((Test|Fuzz|Example)[A-Za-z0-9_]*)\(.*/\1/p' | paste -s -d '|' -
 }
 
+# install_promtool builds it, because conda-forge's Prometheus lacks it. The tag leaves out the clients of all clouds.
+install_promtool() { GOFLAGS+=' -tags=remove_all_sd' go_program "github.com/prometheus/prometheus/cmd/promtool@$prometheus_version" "$tmp/bin"; }
+
+# test_alerts checks that a healthy cluster is silent. Beyond the gate, it also causes the fault of each alert.
+test_alerts() {
+  check install_promtool
+  PATH=$tmp/bin:$PATH
+  go_test ci -tags "$all_tags,synctests" -run "$(by_form '^Test(Silence|EveryAlertHasAFault)$' . .)" "$alarms"
+  check has_result "$(go list "$alarms")" TestSilence
+}
+
 # step_processes runs the tests that step_test leaves out: those that need the tag processes. It runs one package at a time.
 step_processes() {
   local package pattern
   install_servers
+  test_alerts
   if [ "$form" = gate ]; then
     run_gate processes ci -tags "$all_tags"
     return
   fi
-  for package in $(tagged processes); do
+  for package in $(tagged processes | grep -vx "$alarms"); do
     pattern=$(process_tests "$package")
     go_test "$(tier)" -tags "$all_tags" -run "^($pattern)\$" "$package"
   done
@@ -362,7 +378,8 @@ step_bench() {
 # form builds all platforms twice, tries `go install`, and runs the chart on a control plane.
 step_deploy() {
   check install_kubernetes
-  PATH=$cache/helm/bin:$cache/kubernetes/bin:$PATH
+  check install_promtool
+  PATH=$tmp/bin:$cache/helm/bin:$cache/kubernetes/bin:$PATH
   for module in deploy/dist deploy/check; do inside "$module" go_test "$(tier)" -tags processes ./...; done
 }
 

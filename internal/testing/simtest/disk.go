@@ -30,6 +30,7 @@ type Disk struct {
 		hang      chan struct{} // not nil: syncs wait until it is closed
 		metadata  error         // not nil: writes and syncs of the metadata fail with it
 		confined  string        // not empty: the faults affect only the files below this directory
+		slow      time.Duration // is added to each sync
 		lagUntil  time.Time     // syncs of the metadata wait until then
 	}
 }
@@ -145,6 +146,13 @@ func (d *Disk) Hang() {
 	}
 }
 
+// Slow makes each sync take so much longer from now on.
+func (d *Disk) Slow(extra time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.slow = extra
+}
+
 // FailMetadata makes the writes and syncs of the metadata fail from now on.
 func (d *Disk) FailMetadata(err error) {
 	d.mu.Lock()
@@ -178,6 +186,7 @@ func (d *Disk) heal() {
 	defer d.mu.Unlock()
 	d.mu.failOneIn, d.mu.full = 0, false
 	d.mu.metadata = nil
+	d.mu.slow = 0
 	d.mu.confined = ""
 	d.release()
 }
@@ -195,7 +204,7 @@ func (d *Disk) inject(op crashfs.Op) error {
 	}
 	d.mu.Lock()
 	hang, failOneIn := d.mu.hang, d.mu.failOneIn
-	took := time.Duration(d.mu.rng.Int64N(int64(longestSync)))
+	took := d.mu.slow + time.Duration(d.mu.rng.Int64N(int64(longestSync)))
 	if !strings.HasPrefix(op.Path, d.mu.confined) {
 		hang = nil
 		failOneIn = 0

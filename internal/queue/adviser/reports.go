@@ -234,7 +234,7 @@ func (r *adviceRound) loadUnreported(uses []group.Usage) bool {
 	for i := range uses {
 		u := &uses[i]
 		g := r.group(u.ID)
-		unreported := r.unreported(u)
+		unreported := r.unreported(u, g.asked.IsZero())
 		maps.DeleteFunc(g.notBegun, func(p namedPartition, _ bool) bool { return !unreported[p] })
 		isDue := len(unreported) > len(g.notBegun) || len(unreported) > 0 && r.now.Sub(g.asked) >= begunInterval
 		if isDue && len(loads) < mostLoaded {
@@ -246,11 +246,12 @@ func (r *adviceRound) loadUnreported(uses []group.Usage) bool {
 }
 
 // unreported returns the partitions of a share group that are missing from the reports of leaders that have responded.
-func (r *adviceRound) unreported(u *group.Usage) (missing map[namedPartition]bool) {
+// The first time it includes those without a leader, so that loading waits for the election of a queue that is being created.
+func (r *adviceRound) unreported(u *group.Usage, first bool) (missing map[namedPartition]bool) {
 	for _, t := range u.Begun {
 		for _, p := range t.Partitions {
 			leader := r.node.Leader(t.ID, p).Node
-			if leader < 0 || r.silent[leader] || r.queues[queueOfNode{sharehub.Queue{Group: u.ID, Topic: t.ID}, leader}].has(p) {
+			if leader < 0 && !first || r.silent[leader] || r.queues[queueOfNode{sharehub.Queue{Group: u.ID, Topic: t.ID}, leader}].has(p) {
 				continue
 			}
 			if missing == nil {

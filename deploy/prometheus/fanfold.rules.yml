@@ -189,6 +189,14 @@ groups:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its open file limit"
           description: "Raise its limit (LimitNOFILE, ulimit -n): new connections are refused soon."
 
+      - alert: FanfoldConnectionsRefused
+        expr: rate(fanfold_connections_refused_total{job="fanfold"}[2m]) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing the connections of Kafka clients"
+          description: "Its log shows which limit is reached. Look for a client that leaks connections, or raise the limit."
+
       # Change the limit to what readers of yours may take. The age comes from the records' timestamps, which may be
       # those of old events. So the alert is off while the group has read all that its partitions had 15 minutes ago.
       - alert: FanfoldGroupBehind

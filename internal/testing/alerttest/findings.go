@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/admin"
 )
@@ -30,13 +27,12 @@ func Findings(ctx context.Context, c *admin.Client) (lines []string, _ error) {
 			lines = append(lines, fmt.Sprintf("queue %s (%s): %s", queues[i].Topic, f.Label(), f.What))
 		}
 	}
-	listed, unlisted := admin.ListGroups(ctx, c, nil, nil)
+	listed, unlisted := admin.ListGroups(ctx, c, nil, []string{"classic", "consumer"})
 	var names []string
 	for _, g := range listed {
 		names = append(names, g.Name)
 	}
 	groups, undescribed, err := admin.DescribeGroups(ctx, c, names, false)
-	undescribed = slices.DeleteFunc(undescribed, func(err error) bool { return admin.CodeOf(err) == kerr.GroupIDNotFound }) // just deleted
 	if err := errors.Join(err, errors.Join(unlisted...), errors.Join(undescribed...)); err != nil {
 		return lines, err
 	}

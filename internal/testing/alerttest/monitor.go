@@ -77,7 +77,7 @@ func Start(t testing.TB, cfg Config) *Monitor {
 	m.scrapeAll(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		for n := time.Duration(1); wait.For(t.Context(), time.Until(m.began.Add(n*cfg.Interval))); n++ {
+		for next := m.began.Add(cfg.Interval); wait.For(t.Context(), time.Until(next)); next = next.Add(cfg.Interval) {
 			m.scrapeAll(t.Context())
 		}
 	})

@@ -49,6 +49,7 @@ var faults = []fault{
 	{"broken link", raises("LinkBroken"), "link", three, brokenLink},
 	{"slow node", raises("NodeSlow"), "problem.*node 3.*to respond", three, slowNode},
 	{"freezing node", raises("NodesSuspectEachOther"), "", three, freezingNode},
+	{"leaked connections", outage("ConnectionsRefused"), "", setup{alone: true, maxConnections: 20}, leakedConnections},
 	{"wrong clock", raises("ClockSkew"), `risk \(clock\)`, three, wrongClock},
 	{"clock jump", raises("DeletionsPostponed"), `note \(clock\)`, one, wrongClock},
 	{"old certificate", raises("CertificateExpiresSoon"), `note \(certificate\)`, one, certificateFor(13 * 24 * time.Hour)},
@@ -176,6 +177,18 @@ func freezingNode(s *stage) func() {
 		wait.For(ctx, 3*time.Second)
 		s.Net.Thaw(s.Net.Host(3))
 		return nil
+	})
+}
+
+// leakedConnections is an application that opens a client for each request, and closes none.
+func leakedConnections(s *stage) func() {
+	return s.background(func(ctx context.Context) {
+		for wait.For(ctx, pace) {
+			if c, err := admin.Connect(ctx, s.options("app")); err == nil {
+				context.AfterFunc(ctx, c.Close)
+				_ = c.Ping(ctx) // it only opens the connection
+			}
+		}
 	})
 }
 
@@ -369,10 +382,10 @@ func workerThat(misbehave misbehavior) func(*stage) func() {
 		healed, heal := context.WithCancel(s.T.Context())
 		begins := time.Now().Add(2 * time.Minute)
 		s.work(jobs, func(context.Context, *client.Message) error {
-			if time.Now().Before(begins) || healed.Err() != nil {
-				return nil
+			if time.Now().After(begins) && healed.Err() == nil {
+				return misbehave(healed)
 			}
-			return misbehave(healed)
+			return nil
 		})
 		return heal
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -36,10 +37,7 @@ var processFaults = []struct {
 func TestAlarmsOfProcesses(t *testing.T) {
 	alerttest.Require(t)
 	t.Parallel()
-	program := filepath.Join(t.TempDir(), "fanfold")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program, "github.com/fanfold/fanfold/cmd/fanfold").CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	program := build(t)
 	for _, f := range processFaults {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
@@ -53,6 +51,22 @@ func TestAlarmsOfProcesses(t *testing.T) {
 			w.awaitEnd(f.symptoms)
 		})
 	}
+}
+
+// build compiles the program with one more file, which hides how full the machine's disk is. A full disk would page.
+func build(t *testing.T) (program string) {
+	const added = `{"Replace": {"cmd/fanfold/half_full.go": "internal/testing/production/testdata/half_full.go"}}`
+	overlay := filepath.Join(t.TempDir(), "overlay.json")
+	if err := os.WriteFile(overlay, []byte(added), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	program = filepath.Join(t.TempDir(), "fanfold")
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-overlay", overlay, "-o", program, "./cmd/fanfold")
+	cmd.Dir = alerttest.Repository(t)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+	return program
 }
 
 // machine runs a broker, and perhaps an outbox.

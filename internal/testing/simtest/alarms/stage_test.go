@@ -67,10 +67,11 @@ type stage struct {
 
 // setup describes a cluster. The zero value is three nodes of this release that have had a backup.
 type setup struct {
-	alone        bool // there is one node, which is simulated much faster
-	noBackup     bool
-	featureLevel uint16 // the highest that the nodes offer at first; 0: all
-	static       map[string]string
+	alone          bool // there is one node, which is simulated much faster
+	noBackup       bool
+	featureLevel   uint16 // the highest that the nodes offer at first; 0: all
+	maxConnections int    // 0: the default
+	static         map[string]string
 }
 
 // simulate calls test in virtual time, with a healthy cluster.
@@ -125,6 +126,7 @@ func (s *stage) config(t *testing.T, setup setup) simtest.Config {
 	other := s.authority.Issue(t, pkix.Name{CommonName: "node"})
 	cfg.Adjust = func(c *server.Config) {
 		c.Node.MaxOpenFiles = 1000
+		c.Broker.MaxConnections = setup.maxConnections
 		c.Broker.Authorizer = &acl.Policy{SuperUsers: map[principal.Principal]bool{principal.User("admin"): true}}
 		c.Broker.Listeners[0].Security = configs.Listener{Protocol: listener, Keystore: s.certificate, Mechanisms: []string{"SCRAM-SHA-256"}}
 		c.Broker.Listeners[0].Name = listener
@@ -207,11 +209,15 @@ func (s *stage) dialTLS(ctx context.Context, network, address string) (net.Conn,
 	return secured, nil
 }
 
+func (s *stage) options(user string) admin.Options {
+	login := admin.Security{TLS: s.tls, User: user, Password: password}
+	return admin.Options{Brokers: s.Addresses(), Timeout: 30 * time.Second, Version: "test", Dial: s.dial, Security: login}
+}
+
 // connect returns a Kafka client, which is closed at the end of the test.
 func (s *stage) connect(user string, opts ...kgo.Opt) *admin.Client {
 	s.T.Helper()
-	login := admin.Security{TLS: s.tls, User: user, Password: password}
-	c, err := admin.Connect(s.T.Context(), admin.Options{Brokers: s.Addresses(), Timeout: 30 * time.Second, Version: "test", Dial: s.dial, Security: login}, opts...)
+	c, err := admin.Connect(s.T.Context(), s.options(user), opts...)
 	s.Must(err)
 	s.T.Cleanup(c.Close)
 	return c

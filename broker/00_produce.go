@@ -95,6 +95,7 @@ func (c *conn) startProduce(k *call, f *wire.Buffer, body []byte) error {
 		k.finish()
 	} else {
 		p.call, k.answer, k.produce = k, p, p
+		k.producedBytes = len(body)
 		c.push(k)
 		c.srv.produces.Add(1)
 	}

@@ -30,6 +30,8 @@ type call struct {
 	starved   bool // it is a fetch that gets no records, because of a quota
 	mostBytes int  // of records that a fetch gets because of a quota; 0: there is none
 
+	producedBytes int // the size of a Produce request that gets a response; 0 for other requests
+
 	throttleMillis int32 // how long the client has to wait after the answer
 
 	// These are guarded by the connection's mutex.
@@ -86,6 +88,7 @@ func (c *conn) push(k *call) {
 	}
 	c.mu.last = k
 	c.mu.calls++
+	c.mu.window.unconfirmed += k.producedBytes
 }
 
 // completer says who calls complete. That decides who writes the answer.
@@ -185,6 +188,9 @@ func (c *conn) takeDone() (run *call, n int) {
 	for k := run; k != nil && k.done; k = k.next {
 		last = k
 		n++
+		if k.producedBytes > 0 {
+			c.mu.window.respond(k)
+		}
 	}
 	if n == 0 {
 		return nil, 0

@@ -93,6 +93,8 @@ type conn struct {
 		closed      bool // nothing is read or written any more
 		detached    bool // calls that complete from now on are finished at once
 
+		window produceWindow
+
 		queueFirst, queueLast *call // these wait for the queue's goroutine
 		queueRuns             bool
 	}
@@ -466,11 +468,11 @@ func (c *conn) readFrame(p []byte, b *budget.Budget) error {
 	return nil
 }
 
-// awaitRoom waits until the connection has fewer unanswered requests than allowed.
+// awaitRoom waits until the connection has fewer unanswered requests and unconfirmed bytes than allowed.
 func (c *conn) awaitRoom() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.mu.calls >= c.srv.cfg.MaxPipelined && !c.mu.closed {
+	for (c.mu.calls >= c.srv.cfg.MaxPipelined || c.mu.window.isFull()) && !c.mu.closed {
 		if c.claimWriter() {
 			c.mu.Unlock()
 			c.writeDone()

@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // assigned creates a topic of one partition on the nodes named.
@@ -47,19 +49,32 @@ func TestClusterPartitionThatCannotCommit(t *testing.T) {
 		gate.Shut()
 		defer gate.Open()
 		const large = 900 << 10
-		done := make(chan error, 40)
+		done := make(chan error, 47)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		for range cap(done) {
-			stuck.Produce(ctx, &kgo.Record{Topic: "pair", Value: make([]byte, large)}, func(_ *kgo.Record, err error) { done <- err })
+		send := func(producer *kgo.Client) {
+			producer.Produce(ctx, &kgo.Record{Topic: "pair", Value: make([]byte, large)}, func(_ *kgo.Record, err error) { done <- err })
 		}
-		r := c.node(1).Image().Topic("pair")
-		c.eventually("all is stored", func() error {
-			replica, err := c.node(1).Replica(r.ID, 0)
-			if err == nil && replica.EndOffset() < 10+int64(cap(done)) {
-				err = fmt.Errorf("the log ends at %d", replica.EndOffset())
+		replica, err := c.node(1).Replica(c.node(1).Image().Topic("pair").ID, 0)
+		must(t, err)
+
+		// The leader stops reading from one connection soon, so that its requests do not time out.
+		const burst, taken = 10, 3
+		for range burst {
+			send(stuck)
+		}
+		wait.For(ctx, 2*time.Second)
+		if stored := replica.EndOffset() - 10; stored != taken {
+			t.Errorf("%d records of one connection are stored, want %d", stored, taken)
+		}
+		for range cap(done) - burst {
+			send(c.client(kgo.DisableIdempotentWrite(), plain))
+		}
+		c.eventually("those of all connections are stored", func() error {
+			if replica.EndOffset() < 10+int64(cap(done)-burst+taken) {
+				return fmt.Errorf("the log ends at %d", replica.EndOffset())
 			}
-			return err
+			return nil
 		})
 		soon, stop := context.WithTimeout(t.Context(), patience)
 		defer stop()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -51,6 +53,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	} else {
 		req.Topics = firstOf(req.Topics, metadataKey)
 		mayCreate := req.AllowAutoTopicCreation || req.Version < 4
+		s.awaitFirstLeaders(ctx, req.Topics)
 		for i := range req.Topics {
 			resp.Topics = append(resp.Topics, s.requestedMetadata(ctx, &may, req.Version, &req.Topics[i], mayCreate))
 		}
@@ -66,8 +69,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = may.clusterOperations()
 	}
-	// Clients hang up on a broker that is not listed, and a worker would lose its jobs with that.
-	for _, n := range s.shownNodes(s.node.Image().NumQueues() > 0) {
+	for _, n := range s.shownNodes(c.keepsListed) {
 		host, port, ok := c.address(n)
 		if !ok {
 			continue
@@ -85,6 +87,20 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	resp.ClusterID = &id
 	resp.ControllerID = s.controller()
 	return resp
+}
+
+// librdkafkaListsFor is how long librdkafka is told about a node that has gone silent. If a group's coordinator vanishes
+// from the metadata before the client has found the next one, send_offsets_to_transaction hangs for good (librdkafka#5511).
+const librdkafkaListsFor = 10 * time.Second
+
+// keepsListed reports whether a silent node stays in the client's metadata.
+func (c *conn) keepsListed(node int32) bool {
+	s := c.srv
+	if c.librdkafka.Load() && s.health.Silence(node) < librdkafkaListsFor {
+		return true
+	}
+	// Clients hang up on a broker that is not listed, and a worker would lose its jobs with that.
+	return s.node.Image().NumQueues() > 0 && s.node.MayBeAlive(node)
 }
 
 // askedTopic is a topic as a request names it.
@@ -195,8 +211,41 @@ func (s *Server) topicMetadata(t *cluster.Topic) kmsg.MetadataResponseTopic {
 		p.Partition = int32(i)
 		var err error
 		p.Leader, p.LeaderEpoch, err = s.host.LeaderToAsk(t, p.Partition)
+		if err == nil && s.awaitsFirstLeader(t, p.Partition) {
+			p.Leader = -1
+			err = kerr.LeaderNotAvailable
+		}
 		p.ErrorCode, _ = protocol.ErrorOf(err)
 		p.Replicas, p.ISR, p.OfflineReplicas = s.replicas(t, p.Partition)
 	}
 	return m
+}
+
+// awaitsFirstLeader reports whether no leader of a partition has been heard of, although other nodes may elect one. No
+// replica may be named in its place then: one that is not open yet would refuse the first batch, and take the second.
+func (s *Server) awaitsFirstLeader(t *cluster.Topic, partition int32) bool {
+	if s.node.Leader(t.ID, partition).Epoch >= 0 {
+		return false
+	}
+	named, _, err := s.host.LeaderToAsk(t, partition)
+	return err == nil && (named != s.node.NodeID() || len(t.Partitions[partition].Replicas) > 1)
+}
+
+// awaitFirstLeaders waits a moment for the elections of new topics, because some clients give up at a partition without a leader.
+func (s *Server) awaitFirstLeaders(ctx context.Context, asked []kmsg.MetadataRequestTopic) {
+	until := time.Now().Add(leaderHold)
+	image := s.node.Image()
+	for i := range asked {
+		t := image.TopicByID(asked[i].TopicID)
+		if t == nil && asked[i].Topic != nil {
+			t = image.Topic(*asked[i].Topic)
+		}
+		for number := 0; t != nil && number < len(t.Partitions); number++ {
+			for s.awaitsFirstLeader(t, int32(number)) {
+				if time.Now().After(until) || !wait.For(ctx, heldLook/10) {
+					return
+				}
+			}
+		}
+	}
 }

@@ -32,6 +32,7 @@ func (c *conn) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) kmsg
 	if resp.ErrorCode == 0 && req.Version >= 3 {
 		c.software.Store(&software{req.ClientSoftwareName, req.ClientSoftwareVersion})
 	}
+	c.turnAwayEarly()
 	resp.FinalizedFeaturesEpoch = -1
 	if resp.ErrorCode != 0 {
 		return resp

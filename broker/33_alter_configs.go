@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"
@@ -161,12 +163,9 @@ func (cc *configChange) command(kind kmsg.ConfigResourceType, name string, ops [
 		}
 		return orNone(cmd, err)
 	case kmsg.ConfigResourceTypeBroker:
-		node := cluster.AllNodes
-		if name != "" {
-			if err := s.isThisBroker(name); err != nil {
-				return nil, err
-			}
-			node = s.node.NodeID()
+		node, err := s.alteredNode(name, cc.replace, ops)
+		if err != nil {
+			return nil, err
 		}
 		return orNone(cluster.NewAlterBrokerConfigs(image, node, cc.replace, ops))
 	case kmsg.ConfigResourceTypeGroupConfig:
@@ -199,4 +198,17 @@ func orNone[C cluster.Command](cmd C, err error) (cluster.Command, error) {
 		return nil, err
 	}
 	return cmd, nil
+}
+
+// alteredNode returns the node whose configs a request changes. Any node accepts a demotion, because the node in question
+// may be down or unreachable.
+func (s *Server) alteredNode(name string, replace bool, ops []cluster.ConfigOp) (int32, error) {
+	if name == "" {
+		return cluster.AllNodes, nil
+	}
+	onlyDemotes := !replace && len(ops) == 1 && ops[0].Name == demotion.Setting
+	if id, err := strconv.ParseInt(name, 10, 32); onlyDemotes && err == nil && id >= 0 && name == brokerName(int32(id)) {
+		return int32(id), nil
+	}
+	return s.node.NodeID(), s.isThisBroker(name)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/fanfold/fanfold/internal/auth/acl"
 	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
+	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/protocol"
 )
 
@@ -43,7 +44,7 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 		may := c.access()
 		resp.ClusterAuthorizedOperations = may.clusterOperations()
 	}
-	nodes := s.shownNodes(false)
+	nodes := s.shownNodes(nil)
 	var relays map[int32]int32
 	if req.IncludeFencedBrokers {
 		nodes, relays = s.node.Image().Nodes(), s.node.Relays()
@@ -65,6 +66,9 @@ func (c *conn) describeCluster(_ context.Context, req *kmsg.DescribeClusterReque
 			}
 			if why := s.health.Silent(n.ID); why != nil {
 				queuewire.SetSilence(&b.UnknownTags, why.Error())
+			}
+			if d := demotion.Of(s.node.Image(), n.ID); d.Cause != "" && req.IncludeFencedBrokers {
+				queuewire.SetDemotion(&b.UnknownTags, d.Encode())
 			}
 			if slack := s.node.Slack(n.ID); slack > 0 && req.IncludeFencedBrokers {
 				queuewire.SetSlack(&b.UnknownTags, slack)

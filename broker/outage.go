@@ -41,11 +41,49 @@ func (s *Server) disconnectClients(error) {
 // chooses a node by itself, and must be able to examine the last node of a cluster.
 func (c *conn) sendElsewhere() bool { return c.srv.health.Outage() != nil && c.dismiss() }
 
+// turnAwayEarly closes a new connection that the node would not serve. A client then tries another node, whereas
+// librdkafka does not repeat the Metadata request of list_topics if the connection ends later.
+func (c *conn) turnAwayEarly() {
+	health := c.srv.health
+	if health.Withdrawn() || health.StaleAccess() || health.Outage() != nil && !c.srv.servesAny() {
+		c.dismiss()
+	}
+}
+
+// servesAny reports whether this node leads a partition with the consent of a majority of its replicas.
+func (s *Server) servesAny() bool {
+	for t := range s.node.Image().Topics() {
+		for number := range t.Partitions {
+			if s.serves(t, int32(number)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // askElsewhere is sendElsewhere for a question that only current metadata could answer.
 func (c *conn) askElsewhere() {
 	if c.srv.health.MetadataOutage() != nil {
 		c.dismiss()
 	}
+}
+
+// refusesRequests closes the connection if the node serves this client nothing, and reports whether it did. While the
+// node's users are stale, even the command line needs a super user, because only those are not in the metadata's ACLs.
+func (c *conn) refusesRequests() bool {
+	health := c.srv.health
+	if !health.StaleAccess() {
+		return health.Withdrawn() && c.dismiss()
+	}
+	if c.dismiss() {
+		return true
+	}
+	if policy := c.srv.cfg.Authorizer; c.listener.ofGateway || c.loggedOut() || policy != nil && policy.SuperUsers[c.principal] {
+		return false
+	}
+	c.abort()
+	return true
 }
 
 func (c *conn) dismiss() bool {

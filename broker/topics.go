@@ -159,13 +159,13 @@ func (s *Server) controller() int32 {
 }
 
 // shownNodes returns the nodes that clients are told about: those that are heard from. If
-// these are no majority, the fault is probably this node's, and it returns all. With patient,
-// it also returns those that may be heard again in a moment.
-func (s *Server) shownNodes(patient bool) []*cluster.Node {
+// these are no majority, the fault is probably this node's, and it returns all. It also
+// returns the silent nodes that keeps selects, unless that is nil.
+func (s *Server) shownNodes(keeps func(node int32) bool) []*cluster.Node {
 	all := s.node.Image().Nodes()
 	alive := make([]*cluster.Node, 0, len(all))
 	for _, n := range all {
-		if s.node.Alive(n.ID) || patient && s.node.MayBeAlive(n.ID) {
+		if s.node.Alive(n.ID) || keeps != nil && keeps(n.ID) {
 			alive = append(alive, n)
 		}
 	}

@@ -171,7 +171,9 @@ func TestFailureOfAnUnknownMessageFailsItsBatch(t *testing.T) {
 		return nil
 	}
 	options := client.Options{BatchSize: 2, BatchWait: time.Hour, Backoff: func(int) time.Duration { return time.Millisecond }}
-	stop := work(t, func(ctx context.Context) error { return b.Client().SubscribeBatchInOrder(ctx, "events", handler, options) })
+	stop := work(t, func(ctx context.Context) error {
+		return b.Client().SubscribeBatchInOrder(ctx, "events", handler, options)
+	})
 	b.AwaitCaughtUp("events", "events")
 	stop()
 	if want := []string{"a b", "a", "b"}; !slices.Equal(batches, want) {

@@ -219,7 +219,9 @@ func TestReorderedBatchSkipsNothingAfterAFailure(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(*client.Message) client.Failed{
 		"reported": func(m *client.Message) client.Failed { return client.Failed{m: errors.New("the database is busy")} },
-		"reported with a copy": func(m *client.Message) client.Failed { return client.Failed{new(*m): errors.New("the database is busy")} },
+		"reported with a copy": func(m *client.Message) client.Failed {
+			return client.Failed{new(*m): errors.New("the database is busy")}
+		},
 		"nacked": func(m *client.Message) client.Failed {
 			m.Nack(0)
 			return nil

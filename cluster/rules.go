@@ -182,8 +182,15 @@ func (c *AlterBrokerConfigs) validate(i *Image) error {
 	if err := opsError(c.Ops, brokerOps(c.Node)); err != nil {
 		return err
 	}
-	return brokerConfigsError(alter(i.dynamic(c.Node), c.Replace, c.Ops))
+	altered := alter(i.dynamic(c.Node), c.Replace, c.Ops)
+	if _, isSet := altered["node.demoted"]; isSet && i.featureLevel < demotionLevel {
+		return protocol.Errorf(kerr.UnsupportedVersion, "demoting a node needs feature level %d: finish the upgrade of this cluster", demotionLevel)
+	}
+	return brokerConfigsError(altered)
 }
+
+// demotionLevel is the feature level from which all nodes know the config node.demoted.
+const demotionLevel = 16
 
 // ManyQueuesLevel is the feature level from which 100,000 groups may have configs of their own,
 // instead of 10,000. A queue has two such groups.

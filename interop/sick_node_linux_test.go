@@ -42,10 +42,7 @@ var nodeFaults = []nodeFault{
 		return disktest.Thaw(c.disks[id].backing)
 	}},
 	{"cut off from its peers", "it cannot reach a majority of the nodes", func(c *securedNodes, id int32, broken bool) error {
-		for _, other := range othersThan(id) {
-			c.network.Block(id, other, broken)
-			c.network.Block(other, id, broken)
-		}
+		c.cutOff(id, broken)
 		return nil
 	}},
 	{"metadata store fails", "its metadata store cannot be written", func(c *securedNodes, id int32, broken bool) error {
@@ -56,6 +53,14 @@ var nodeFaults = []nodeFault{
 		_, err := c.run(othersThan(id)[:1], "topic", "create", fmt.Sprint("change-", id))
 		return err
 	}},
+}
+
+// cutOff breaks or repairs the links between a node and the others.
+func (c *securedNodes) cutOff(id int32, broken bool) {
+	for _, other := range othersThan(id) {
+		c.network.Block(id, other, broken)
+		c.network.Block(other, id, broken)
+	}
 }
 
 // TestPartlyBrokenNode gives each of three nodes each fault in turn, under the load of all kinds of clients. A fault
@@ -221,6 +226,7 @@ type securedNodes struct {
 	binary    string
 	network   *proctest.Network
 	disks     map[int32]nodeDisk
+	processes map[int32]*proctest.Process
 	home      string // of the command line
 	authority string // the CA's certificate file
 	password  string // of admin
@@ -239,6 +245,7 @@ func startSecuredNodes(t *testing.T) *securedNodes {
 		t.Skip("only Fanfold makes this promise")
 	}
 	c := &securedNodes{binary: kind.Binary, network: proctest.NewNetwork(t, 3), disks: map[int32]nodeDisk{}, home: t.TempDir(), password: rand.Text()}
+	c.processes = map[int32]*proctest.Process{}
 	secrets := filepath.Join(c.home, "secrets")
 	passwordFile := filepath.Join(c.home, "password")
 	noError(t, os.WriteFile(passwordFile, []byte(c.password), 0o600))
@@ -246,7 +253,7 @@ func startSecuredNodes(t *testing.T) *securedNodes {
 		c.mustRun(t, "cluster", "init-tls", secrets, "--nodes", fmt.Sprint(id), "--hosts", c.network.IP(id))
 		disk, backing := disktest.Stallable(t)
 		c.disks[id] = nodeDisk{filepath.Join(disk, "data"), backing}
-		startLogged(t, fmt.Sprint("node-", id), proctest.Options{Program: c.binary, Via: c.network.Via(id), Drop: "FANFOLD_", Args: []string{
+		c.processes[id] = startLogged(t, fmt.Sprint("node-", id), proctest.Options{Program: c.binary, Via: c.network.Via(id), Drop: "FANFOLD_", Args: []string{
 			"serve", "--secure", "--admin-password-file", passwordFile, "--node-id", fmt.Sprint(id), "--data-dir", c.disks[id].data,
 			"--peer-tls", filepath.Join(secrets, fmt.Sprint("node-", id)), "--seeds", strings.Join(c.addresses("", peerPort), ","),
 			"--listen", c.address(id, kafkaPort), "--peer-listen", c.address(id, peerPort), "--http-listen", c.address(id, httpPort),
@@ -332,11 +339,12 @@ func (c *securedNodes) awaitHealthy(t *testing.T) {
 			return fmt.Errorf("%w\n%s", err, out)
 		}
 		var status struct {
-			Nodes        []struct{}
+			Nodes        []struct{ Demoted string }
 			LedElsewhere int `json:"not_led_by_preferred_replica"`
 		}
 		noError(t, json.Unmarshal([]byte(out), &status))
-		if len(status.Nodes) < len(nodeIDs) || status.LedElsewhere > 0 {
+		isDemoted := func(n struct{ Demoted string }) bool { return n.Demoted != "" }
+		if len(status.Nodes) < len(nodeIDs) || status.LedElsewhere > 0 || slices.ContainsFunc(status.Nodes, isDemoted) {
 			return fmt.Errorf("a node is missing, or does not lead its partitions:\n%s", out)
 		}
 		return nil

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"slices"
 	"time"
 
 	"github.com/fanfold/fanfold/internal/raftextra"
@@ -56,6 +57,29 @@ func (f nodeFaults) SetParticipation(p raftextra.Participation) {
 		// Calls between nodes have no timeout, because they fail with their connection when a node dies.
 		n.cfg.Router.mesh.Reconnect()
 	}
+}
+
+func (f nodeFaults) SetDemoted(nodes []int32) {
+	before := f.n.demoted.Swap(&nodes)
+	if f.n.elections != nil && (before == nil || !slices.Equal(*before, nodes)) {
+		f.n.elections.post(func(e *election.Elector, _ time.Time) { e.Demoted = nodes })
+	}
+}
+
+func (f nodeFaults) GiveUpLeaderships() { f.n.elections.offer((*election.Elector).Yield) }
+
+// isDemoted reports whether a node should get a leadership only if no other node can take it. It takes no lock.
+func (n *Node) isDemoted(node int32) bool {
+	demoted := n.demoted.Load()
+	return demoted != nil && slices.Contains(*demoted, node)
+}
+
+// isBetterSuccessor compares two replicas that could take over a leadership, by their nodes and the ends of their logs.
+func (n *Node) isBetterSuccessor(node int32, match uint64, than int32, thanMatch uint64) bool {
+	if n.isDemoted(node) != n.isDemoted(than) {
+		return n.isDemoted(than)
+	}
+	return match > thanMatch
 }
 
 func (f nodeFaults) HangingWrites() (replicas int, longest time.Duration) {

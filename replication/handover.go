@@ -84,7 +84,7 @@ func (g *Group) successor(node int32, refused []raft.ServerID) (raft.ServerID, e
 		if p == nil || slices.Contains(refused, s.ID) || g.node.suspected(nodeOf(s.ID)) || node >= 0 && !g.caughtUp(s.ID) {
 			continue
 		}
-		if best == "" || p.match > match {
+		if best == "" || g.node.isBetterSuccessor(nodeOf(s.ID), p.match, nodeOf(best), match) {
 			best, match = s.ID, p.match
 		}
 	}

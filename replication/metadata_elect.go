@@ -94,11 +94,18 @@ func (g *MetadataGroup) successor(node int32) (best raft.ServerID) {
 		if s.Suffrage != raft.Voter || s.ID == g.serverID() || p == nil || g.suspected(nodeOf(s.ID)) {
 			continue
 		}
-		if (node < 0 || nodeOf(s.ID) == node) && (best == "" || p.match > match) {
+		if (node < 0 || nodeOf(s.ID) == node) && (best == "" || g.isBetterSuccessor(s.ID, p.match, best, match)) {
 			best, match = s.ID, p.match
 		}
 	}
 	return best
+}
+
+func (g *MetadataGroup) isBetterSuccessor(id raft.ServerID, match uint64, than raft.ServerID, thanMatch uint64) bool {
+	if g.cfg.Node == nil {
+		return match > thanMatch
+	}
+	return g.cfg.Node.isBetterSuccessor(nodeOf(id), match, nodeOf(than), thanMatch)
 }
 
 // handOverTo waits until target has everything, makes it stand for election, and waits

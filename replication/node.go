@@ -95,10 +95,11 @@ type Node struct {
 	stats      *stats
 	installs   *installs
 	moves      moveTurns
-	awaited    atomic.Int64        // requests of all groups that are stored and not committed yet
-	writing    atomic.Int64        // replicas that wait for their disks
-	holding    atomic.Pointer[Cut] // no group gives raft a proposal; mostly nil
-	noticesDue chan struct{}       // capacity 1: mu.notices is not empty
+	awaited    atomic.Int64            // requests of all groups that are stored and not committed yet
+	demoted    atomic.Pointer[[]int32] // see raftextra.Node.SetDemoted
+	writing    atomic.Int64            // replicas that wait for their disks
+	holding    atomic.Pointer[Cut]     // no group gives raft a proposal; mostly nil
+	noticesDue chan struct{}           // capacity 1: mu.notices is not empty
 	prompt     promptNotices
 	reviving   lock.Mutex // held while the vote file is opened again; taken before mu
 

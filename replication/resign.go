@@ -104,13 +104,13 @@ func (n *Node) newSpread() *spread {
 }
 
 // choose returns the living voter that leads the fewest groups. Among equals it is the one
-// that the group prefers. It is −1 if no voter is alive.
+// that the group prefers. It is −1 if all other voters are silent or demoted.
 func (s *spread) choose(v election.View) int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	best := int32(-1)
 	for _, node := range v.Voters {
-		if node == s.node.cfg.NodeID || s.node.suspected(node) {
+		if node == s.node.cfg.NodeID || s.node.suspected(node) || s.node.isDemoted(node) {
 			continue
 		}
 		if best < 0 || s.load[node] < s.load[best] {

@@ -464,7 +464,10 @@ func (t *transport) sendAppend(ctx context.Context, id raft.ServerID, a *raft.Ap
 
 // admit waits until an append request may be sent, and returns its lane.
 func (t *transport) admit(ctx context.Context, id raft.ServerID, a *raft.AppendEntriesRequest, p *payload) (peer.Lane, error) {
-	if t.segments == nil || p.lacks == 0 && p.bytes == 0 {
+	if t.segments == nil {
+		return metadataLane(a), nil
+	}
+	if p.lacks == 0 && p.bytes == 0 {
 		return peer.Bulk, nil
 	}
 	committed := a.PrevLogEntry+uint64(len(a.Entries)) <= a.LeaderCommitIndex
@@ -481,6 +484,22 @@ func (t *transport) admit(ctx context.Context, id raft.ServerID, a *raft.AppendE
 		lane = peer.Catchup
 	}
 	return lane, t.segments.pace(ctx, nodeOf(id), l, p.bytes)
+}
+
+// mostUrgentBytes is the size of metadata entries that delay no heartbeat, even on a slow link.
+const mostUrgentBytes = 4 << 10
+
+// metadataLane keeps small changes of the metadata from waiting behind records. A node whose link is too slow for its
+// records must still learn that it is demoted, or that a user is deleted.
+func metadataLane(a *raft.AppendEntriesRequest) peer.Lane {
+	bytes := 0
+	for _, l := range a.Entries {
+		bytes += len(l.Data)
+	}
+	if bytes > mostUrgentBytes {
+		return peer.Bulk
+	}
+	return peer.Urgent
 }
 
 // shorten limits the size of a request whose entries have their data.

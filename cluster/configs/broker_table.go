@@ -16,6 +16,8 @@ var nodeDefinitions = []Definition{
 		Doc: "The node's location: a rack, a room or a zone. The replicas of a partition are spread over racks, so that losing one does not lose them all. Clients can read from their own rack."},
 	{Name: "node.draining", Type: Boolean, Default: "false", Mode: PerBroker, Group: groupNode, Own: true,
 		Doc: "Whether the node is being emptied. It gets no new replicas then, unless there are too few other nodes. This only works if it is set at run time. Decommissioning a node sets it."},
+	{Name: "node.demoted", Type: Boolean, Default: "false", Mode: PerBroker, Group: groupNode, Own: true,
+		Doc: "Whether the node leads only the partitions that no other node can lead. This only works if it is set at run time, as `fanfold cluster demote` does."},
 	{Name: "listeners", Type: List, Default: "PLAINTEXT://127.0.0.1:9092", Valid: addresses, Group: groupNode,
 		Doc: "Where Kafka clients connect. A name before an address specifies how it is secured: PLAINTEXT (not at all), SSL, SASL_PLAINTEXT or SASL_SSL, or a name that listener.security.protocol.map has. By default only this machine can connect. See [security.md](../operation/security.md)."},
 	{Name: "advertised.listeners", Type: List, NoDefault: true, Valid: addresses, Group: groupNode,

@@ -31,7 +31,7 @@ Commands that move data only print a plan, unless you add --execute.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: groupOf,
 	})
-	cmd.AddCommand(newClusterStatus(a), newClusterNodes(a), newClusterAdd(a), newClusterDecommission(a), newClusterReplace(a), newClusterCanStop(a), newClusterProtect(a), newClusterRebalance(a), newClusterReassign(a), newClusterRecover(a), newClusterRestore(a), newClusterHold(a), newClusterResume(a), newClusterFinalize(a), newClusterDeclareStoreLost(a), newClusterInitTLS(a))
+	cmd.AddCommand(newClusterStatus(a), newClusterNodes(a), newClusterAdd(a), newClusterDecommission(a), newClusterReplace(a), newClusterCanStop(a), newClusterDemote(a), newClusterProtect(a), newClusterRebalance(a), newClusterReassign(a), newClusterRecover(a), newClusterRestore(a), newClusterHold(a), newClusterResume(a), newClusterFinalize(a), newClusterDeclareStoreLost(a), newClusterInitTLS(a))
 	return cmd
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
@@ -33,7 +34,8 @@ func CheckStop(ctx context.Context, c *Client, id int32) (*StopCheck, error) {
 	if n.silent {
 		return nil, fmt.Errorf("node %d: %s", id, n.Problem)
 	}
-	o := v.safety().Without(id)
+	safety := v.safety()
+	o := safety.Without(id)
 	check := &StopCheck{Node: id, Reasons: v.reasonsToWait(id, o), Risks: v.lastingHarm(o)}
 	if n.Up || n.Outage != "" && !v.stale {
 		check.Risks = append(check.Risks, v.stoppedAlready(o)...)
@@ -43,6 +45,7 @@ func CheckStop(ctx context.Context, c *Client, id int32) (*StopCheck, error) {
 			Fix:  "run this command where the other nodes can be reached",
 		})
 	}
+	check.Risks = append(check.Risks, v.leftToDemoted(safety, id)...)
 	check.CanStop = len(check.Reasons) == 0
 	check.Safe = check.CanStop && len(check.Risks) == 0
 	check.Offline = byTopic(partitionsOf(stopped(o, func(s risk.Stop) bool { return s.Effect == risk.Offline })))
@@ -88,6 +91,8 @@ func (v *Cluster) causes(id int32, groups []*risk.Group) (causes []string) {
 			causes = append(causes, fmt.Sprintf("node %d is %s", other.ID, other.State()))
 		case other.slow:
 			causes = append(causes, fmt.Sprintf("node %d responds slowly", other.ID))
+		case other.Demoted == demotion.Unstable:
+			causes = append(causes, fmt.Sprintf("node %d is demoted, because it has repeatedly been unreachable or slow", other.ID))
 		case len(other.noRoom) > 0:
 			causes = append(causes, fmt.Sprintf("node %d has a full disk", other.ID))
 		default:

@@ -22,6 +22,7 @@ import (
 	"github.com/fanfold/fanfold/internal/formats/backupwire"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/formats/tierwire"
+	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -59,7 +60,8 @@ type Node struct {
 	Up       bool                    `json:"up"`                       // it takes part in the cluster; but see MarshalJSON
 	Outage   string                  `json:"out_of_service,omitempty"` // why it takes no part although it is running
 	Draining *bool                   `json:"draining"`
-	Role     string                  `json:"metadata_role"` // leader, voter, observer or "" (unknown)
+	Demoted  demotion.Cause          `json:"demoted,omitempty"` // why it leads only what no other node can
+	Role     string                  `json:"metadata_role"`     // leader, voter, observer or "" (unknown)
 	Behind   *int64                  `json:"metadata_entries_behind"`
 	Replicas int                     `json:"replicas"`
 	Leaders  int                     `json:"leaders"`
@@ -73,6 +75,7 @@ type Node struct {
 	onDisk   diskUse                 // by partition
 	noRoom   map[TopicPartition]bool // its replicas on disks that take no records
 	peers    peerView
+	demotion demotion.Demotion
 	limits   map[string]copyLimit // by config
 	slow     bool                 // it answers the other nodes late
 	hangs    bool                 // it is down, but its port accepts connections
@@ -182,6 +185,8 @@ func (v *Cluster) gatherFenced(ctx context.Context, c *Client) error {
 		n := v.addNode(b.NodeID)
 		n.Up, n.Address = !b.IsFenced, addressText(b.Host, b.Port)
 		n.Outage = queuewire.SilenceOf(&b.UnknownTags)
+		n.demotion = demotion.Parse(queuewire.DemotionOf(&b.UnknownTags))
+		n.Demoted = n.demotion.Cause
 		if b.Rack != nil {
 			n.Rack = *b.Rack
 		}
@@ -453,6 +458,8 @@ func (n *Node) State() string {
 		return "down"
 	case n.draining():
 		return "draining"
+	case n.Demoted != "":
+		return "demoted"
 	}
 	return "up"
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/formats/findingwire"
+	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/risk"
 )
 
@@ -43,6 +44,7 @@ func (v *Cluster) gatherFindings(ctx context.Context, c *Client) {
 		resp, err := c.ask(ctx, n.ID, req)
 		if err == nil {
 			n.reported, n.reportsFindings, err = findingwire.Of(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+			n.reported = slices.DeleteFunc(n.reported, func(f finding.Finding) bool { return f.Source == finding.Demotion }) // see Node.findings
 		}
 		if err != nil {
 			n.Problem = cmp.Or(n.Problem, noAnswer(err))
@@ -60,6 +62,9 @@ func (n *Node) findings() []finding.Finding {
 	}
 	if n.Outage != "" && !n.reports(finding.Service) {
 		noticed = append(noticed, finding.OfOutage(n.Outage, n.Outage == unheardText))
+	}
+	if n.Demoted != "" { // the node itself may not have heard of it, or may not respond
+		noticed = append(noticed, n.demotion.Finding(n.ID))
 	}
 	if !n.reportsFindings {
 		noticed = append(noticed, finding.OfDisk("its disk", count(n.Disk), count(n.Free), nil)...)
@@ -81,7 +86,7 @@ func (n *Node) health() risk.Health {
 	switch {
 	case n.Problem != "":
 		return risk.Failed
-	case n.slow, slices.ContainsFunc(n.findings(), finding.Finding.ImpairsReplicas):
+	case n.slow, n.Demoted == demotion.Unstable, slices.ContainsFunc(n.findings(), finding.Finding.ImpairsReplicas):
 		return risk.Impaired
 	}
 	return risk.Healthy

@@ -21,8 +21,12 @@ type ElectedLeader struct {
 
 // ledElsewhere reports whether a partition's leader is not its first replica, although that
 // one could lead.
-func ledElsewhere(d kadm.PartitionDetail) bool {
-	return len(d.Replicas) > 0 && d.Leader >= 0 && d.Leader != d.Replicas[0] && slices.Contains(d.ISR, d.Replicas[0])
+func (v *Cluster) ledElsewhere(d kadm.PartitionDetail) bool {
+	if len(d.Replicas) == 0 || d.Leader < 0 {
+		return false
+	}
+	preferred := d.Replicas[0]
+	return d.Leader != preferred && slices.Contains(d.ISR, preferred) && !v.isDemoted(preferred)
 }
 
 // ElectPreferred finds the partitions whose leader is not their first replica. With execute
@@ -39,7 +43,7 @@ func ElectPreferred(ctx context.Context, c *Client, execute bool) ([]ElectedLead
 	}
 	results := []ElectedLeader{}
 	v.eachPartition(func(p TopicPartition, d kadm.PartitionDetail) {
-		if ledElsewhere(d) {
+		if v.ledElsewhere(d) {
 			results = append(results, ElectedLeader{p.Topic, p.Partition, d.Leader, d.Replicas[0], "waiting"})
 		}
 	})

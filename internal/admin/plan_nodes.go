@@ -85,19 +85,25 @@ func (v *Cluster) queueStateLimit() []string {
 
 // setDraining sets whether a node is being emptied. It asks the node itself.
 func (c *Client) setDraining(ctx context.Context, id int32, draining bool) error {
+	ask := func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) { return c.ask(ctx, id, req) }
+	return c.setNodeFlag(ctx, id, drainingConfig, draining, ask)
+}
+
+// setNodeFlag sets a node's boolean config to true, or removes it.
+func (c *Client) setNodeFlag(ctx context.Context, id int32, name string, on bool, ask func(context.Context, kmsg.Request) (kmsg.Response, error)) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))
 	config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	config.Name, config.Op = drainingConfig, kmsg.IncrementalAlterConfigOpDelete
-	if draining {
+	config.Name, config.Op = name, kmsg.IncrementalAlterConfigOpDelete
+	if on {
 		config.Op, config.Value = kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr("true")
 	}
 	r.Configs = append(r.Configs, config)
 	req.Resources = append(req.Resources, r)
-	doing := fmt.Sprintf("set %s of node %d", drainingConfig, id)
+	doing := fmt.Sprintf("set %s of node %d", name, id)
 	return c.acrossElections(ctx, func() error {
-		kresp, err := c.ask(ctx, id, req)
+		kresp, err := ask(ctx, req)
 		if err != nil {
 			return c.Explain(ctx, doing, err)
 		}

@@ -71,7 +71,7 @@ func (s *Status) judgeNodes(v *Cluster) {
 				"node %d (%s) is down; it holds %s", n.ID, cmp.Or(n.Address, "of unknown address"), units.Plural(int64(n.Replicas), "replica"))
 			continue
 		}
-		if n.slow {
+		if n.slow && !n.demotion.IsAutomatic() {
 			s.problem("give it more CPU or fewer partitions, or check its network", "node %d (%s) takes a second or more to respond to the other nodes", n.ID, n.Address)
 		}
 	}
@@ -203,7 +203,7 @@ func diagnose(v *Cluster) *Status {
 	v.eachPartition(func(_ TopicPartition, d kadm.PartitionDetail) {
 		s.Partitions++
 		s.Replicas += len(d.Replicas)
-		if ledElsewhere(d) {
+		if v.ledElsewhere(d) {
 			s.LedElsewhere++
 		}
 	})

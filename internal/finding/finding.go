@@ -33,8 +33,9 @@ var Severities = []Severity{Problem, Warning, Risk, Note}
 
 // The names of sources. They appear in JSON and in metrics.
 const (
-	Cluster     = "cluster" // what the client concludes from the responses of all nodes
-	Service     = "service" // whether a node is in service
+	Cluster     = "cluster"  // what the client concludes from the responses of all nodes
+	Service     = "service"  // whether a node is in service
+	Demotion    = "demotion" // whether a node may lead
 	Metadata    = "metadata"
 	Disk        = "disk"
 	Clock       = "clock"

@@ -95,6 +95,14 @@ func (r *Registry) Check() (found []Finding) {
 	return found
 }
 
+// CheckSource is Check for the source with a name. It returns nothing if there is no such source.
+func (r *Registry) CheckSource(name string) []Finding {
+	if !slices.Contains(r.Sources(), name) {
+		return nil
+	}
+	return r.await(r.startCheck(name))
+}
+
 // Wait returns when no source is running.
 func (r *Registry) Wait() { r.checks.Wait() }
 

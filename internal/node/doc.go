@@ -12,7 +12,8 @@
 //     ask.go and space.go (what nodes ask each other).
 //   - Following the metadata: reconcile.go, replicas.go, replica_table.go, moves.go, force.go,
 //     orphans.go, and grow.go (more replicas for internal topics).
-//   - Whether the node is in service: health.go and health_probe.go.
+//   - Whether the node is in service: health.go, health_probe.go and stale_access.go.
+//   - Whether the node may lead: reports.go and demote.go.
 //   - The disks: disks.go, scrub.go, cleaner.go, reserve.go, files.go.
 //
 // # Goroutines
@@ -24,6 +25,7 @@
 //     finished, or a replica that lost its files. It also lets internal topics grow.
 //   - balance gives leaderships back to preferred replicas.
 //   - health decides whether the node is in service, and a probe writes to its disk.
+//   - reports measures the links, the judge decides on demotions, and another one follows them.
 //   - others clean, scrub, apply retention and close idle files.
 //   - each request of another node has one while it is handled.
 package node

@@ -23,6 +23,7 @@ func (n *Node) Findings() *finding.Registry { return n.findings }
 func (n *Node) addFindingSources() {
 	n.findings.Add(finding.Source{Name: finding.Disk, Check: n.diskFindings})
 	n.findings.Add(finding.Source{Name: finding.Service, Check: n.serviceFindings})
+	n.findings.Add(finding.Source{Name: finding.Demotion, Check: n.demotionFindings})
 	n.findings.Add(finding.Source{Name: finding.Metadata, Check: n.metadataFindings})
 	n.findings.Add(finding.Source{Name: finding.Tiered, Check: func() []finding.Finding { return n.TierStatus().Findings() }})
 }
@@ -39,6 +40,9 @@ func (n *Node) serviceFindings() []finding.Finding {
 	switch {
 	case s.outage != nil:
 		f = finding.OfOutage(s.outage.Error(), s.outage == errCutOff)
+		if s.outage == errCertificate {
+			f.Fix = "replace the certificate's file; the node returns without a restart"
+		}
 	case s.fault == raftextra.DiskHangs && hanging > 0, s.fault == raftextra.DiskFails:
 		f.What = faultText[s.fault].Error()
 	case hanging > 0:

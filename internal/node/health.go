@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/errno"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/raftextra"
 	"github.com/fanfold/fanfold/internal/wait"
 )
@@ -29,16 +31,19 @@ const (
 
 // The reasons for which a node is out of service. Clients see them without authentication, so they have no details.
 var (
-	errCutOff = errors.New("it cannot reach a majority of the nodes")
-	faultText = map[raftextra.Fault]error{
-		raftextra.DiskHangs:     errors.New("its disk does not respond"),
-		raftextra.DiskFails:     errors.New("its disk cannot be written"),
-		raftextra.MetadataFails: errors.New("its metadata store cannot be written"),
+	errCutOff      = errors.New("it cannot reach a majority of the nodes")
+	errStaleAccess = errors.New("it lacks the latest changes of users, ACLs or access keys")
+	errCertificate = errors.New("its certificate has expired")
+	faultText      = map[raftextra.Fault]error{
+		raftextra.DiskHangs:          errors.New("its disk does not respond"),
+		raftextra.DiskFails:          errors.New("its disk cannot be written"),
+		raftextra.MetadataFails:      errors.New("its metadata store cannot be written"),
+		raftextra.CertificateExpired: errCertificate,
 	}
 )
 
 // Health decides whether a node is in service. The listeners, /readyz, the findings and the elections all read that
-// decision. A node is out of service if it is cut off from the majority, or if its storage has failed while the
+// decision. A node is out of service if it is cut off from the majority, if its users are stale, or if it has a fault while the
 // others can do its work. docs/internals/cluster.md#health explains the rules.
 //
 // A nil Health, like that of a single node, is always in service.
@@ -47,6 +52,9 @@ type Health struct {
 	raft     raftextra.Node
 	metadata raftextra.Metadata
 	probe    diskProbe
+	access   accessSums
+
+	certificateExpired atomic.Bool
 
 	state atomic.Pointer[healthState]
 
@@ -79,10 +87,11 @@ func (s standing) participation() raftextra.Participation {
 
 // healthState is the result of a check. It is replaced and never changed.
 type healthState struct {
-	fault    raftextra.Fault
-	detail   error // the error behind fault, if there is one
-	standing standing
-	outage   error // why the node is out of service; nil if it is in service
+	fault     raftextra.Fault
+	detail    error // the error behind fault, if there is one
+	standing  standing
+	outage    error // why the node is out of service; nil if it is in service
+	accessLag accessLag
 
 	alone    time.Duration // for how long the node has reached no majority
 	differed time.Duration // for how long another standing has been called for
@@ -93,6 +102,8 @@ type observation struct {
 	fault  raftextra.Fault
 	detail error
 	cutOff bool // the node hears neither a majority of the metadata's voters nor one of all nodes
+
+	ownAccess, newestAccess accessState
 
 	// majoritySound means that the other nodes that are running without a fault are a majority of the metadata's voters.
 	majoritySound bool
@@ -125,12 +136,17 @@ func (s healthState) next(o observation) healthState {
 	if !o.cutOff {
 		s.alone = 0
 	}
+	s.accessLag = s.accessLag.next(o.ownAccess, o.newestAccess)
 	switch {
 	case s.standing == withdrawn && faultText[o.fault] != nil:
 		s.outage = faultText[o.fault]
 	case s.standing == withdrawn: // the fault has just ended, and remains the reason
+	case s.outage != nil && o.cutOff && o.fault == raftextra.CertificateExpired: // the peers refuse that certificate too
+		s.outage = errCertificate
 	case s.alone >= cutOffAfter, s.outage != nil && o.cutOff:
 		s.outage = errCutOff
+	case s.accessLag.isStale(): // even if no other node can serve
+		s.outage = errStaleAccess
 	default:
 		s.outage = nil
 	}
@@ -163,6 +179,9 @@ func (h *Health) MetadataOutage() error {
 	return h.Outage()
 }
 
+// StaleAccess reports whether the node must not trust its users, ACLs and access keys. It is then also out of service.
+func (h *Health) StaleAccess() bool { return h != nil && h.state.Load().accessLag.isStale() }
+
 // DiskHangs reports whether the node's disk does not respond now.
 func (h *Health) DiskHangs() bool { return h != nil && h.state.Load().fault == raftextra.DiskHangs }
 
@@ -182,7 +201,16 @@ func (h *Health) Stale() bool {
 		return false
 	}
 	s := h.state.Load()
-	return s.outage != nil || s.fault != raftextra.NoFault || !h.node.HearsMajority()
+	hasStorageFault := s.fault != raftextra.NoFault && s.fault != raftextra.CertificateExpired
+	return s.outage != nil || hasStorageFault || !h.node.HearsMajority()
+}
+
+// Silence returns for how long another node has not been heard.
+func (h *Health) Silence(node int32) time.Duration {
+	if h == nil {
+		return math.MaxInt64
+	}
+	return h.node.raft.Silence(node)
 }
 
 // errAskedIsOut is what a withdrawn node says about the others, which are running although it ignores them.
@@ -216,6 +244,18 @@ func (n *Node) startHealth() {
 	n.health.Store(h)
 	n.done.Go(func() { h.probe.run(n.running, n) })
 	n.done.Go(func() { h.run(n.running) })
+	n.done.Go(func() { h.watchCertificates(n.running) })
+	n.done.Go(func() { n.runReports(n.running, h) })
+	n.done.Go(func() { n.runJudge(n.running, h) })
+	n.done.Go(func() { n.runDemotions(n.running) })
+}
+
+// watchCertificates has a goroutine of its own, because it reads the files of certificates that have changed.
+func (h *Health) watchCertificates(ctx context.Context) {
+	for wait.For(ctx, probeInterval) {
+		found := h.node.findings.CheckSource(finding.Certificate)
+		h.certificateExpired.Store(slices.ContainsFunc(found, finding.Finding.ImpairsReplicas))
+	}
 }
 
 func (h *Health) run(ctx context.Context) {
@@ -235,6 +275,8 @@ func (h *Health) observe() observation {
 	n := h.node
 	var o observation
 	o.fault, o.detail = h.ownFault(h.probe.result())
+	o.newestAccess = n.reports.newestAccess()
+	o.ownAccess = h.access.of(n.Image())
 	nodes := n.Image().Nodes()
 	var heard, voters, soundVoters int
 	for _, other := range nodes {
@@ -255,7 +297,7 @@ func countIf(condition bool) int {
 	return 0
 }
 
-// ownFault returns what is wrong with the storage that the whole node depends on.
+// ownFault returns what is wrong with the storage or the certificates that the whole node depends on.
 func (h *Health) ownFault(probed probeResult) (raftextra.Fault, error) {
 	metadataErr := h.metadata.Failure()
 	switch {
@@ -267,6 +309,8 @@ func (h *Health) ownFault(probed probeResult) (raftextra.Fault, error) {
 		return raftextra.MetadataFull, metadataErr
 	case metadataErr != nil:
 		return raftextra.MetadataFails, metadataErr
+	case h.certificateExpired.Load():
+		return raftextra.CertificateExpired, nil
 	}
 	return raftextra.NoFault, nil
 }

@@ -43,7 +43,10 @@ func (p *diskProbe) run(ctx context.Context, n *Node) {
 			continue
 		}
 		p.begin()
-		p.end(files.write(n.probedDirs()))
+		n.reports.sync.Begin(time.Now(), nil)
+		err := files.write(n.probedDirs())
+		n.reports.sync.End(time.Now(), err == nil)
+		p.end(err)
 	}
 }
 

@@ -143,6 +143,8 @@ func (n *Node) Elect(ctx context.Context, topic [16]byte, number int32) error {
 	preferred := t.Partitions[number].PreferredLeader()
 	leader := n.Leader(topic, number).Node
 	switch {
+	case n.isDemoted(n.Image(), preferred):
+		return protocol.Errorf(kerr.PreferredLeaderNotAvailable, "node %d is demoted", preferred)
 	case leader < 0:
 		return protocol.Errorf(kerr.EligibleLeadersNotAvailable, "%s-%d has no leader that could hand over", t.Name, number)
 	case leader == n.opts.NodeID:

@@ -221,23 +221,35 @@ func (n *Node) proposeQuietly(ctx context.Context, what string, cmd cluster.Comm
 	}
 }
 
-// runBalance gives leaderships back to the preferred replicas, a few at a time.
+// runBalance gives leaderships back to the preferred replicas, a few at a time. A demoted node hands over all of its own.
 func (n *Node) runBalance(ctx context.Context) {
-	t := time.NewTimer(0)
-	defer t.Stop()
 	ripe := map[replication.GroupID]int32{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	var last time.Time
+	for wait.For(ctx, time.Second) {
 		s := n.brokerSettings()
-		if s.AutoLeaderRebalance {
-			ripe = n.balance(ctx, ripe)
+		isDemoted := n.isDemoted(n.Image(), n.opts.NodeID)
+		if isDemoted {
+			n.handOverMetadata(ctx)
 		}
-		t.Reset(max(time.Second, time.Duration(s.LeaderRebalanceSeconds)*time.Second))
+		if isDemoted || s.AutoLeaderRebalance && time.Since(last) >= time.Duration(s.LeaderRebalanceSeconds)*time.Second {
+			ripe = n.balance(ctx, ripe)
+			last = time.Now()
+		}
 	}
+}
+
+// successor returns the node to which this one should hand a partition that it leads, or −1.
+func (n *Node) successor(r *localReplica, p cluster.PartitionMeta, demoted []int32) int32 {
+	candidates := p.Wanted()
+	if !slices.Contains(demoted, n.opts.NodeID) {
+		candidates = candidates[:1]
+	}
+	for _, c := range candidates {
+		if c.Node != n.opts.NodeID && !slices.Contains(demoted, c.Node) && n.mayLead(r, c.Node) {
+			return c.Node
+		}
+	}
+	return -1
 }
 
 // balance hands over partitions that this node leads and another node should lead. That
@@ -247,14 +259,15 @@ func (n *Node) balance(ctx context.Context, before map[replication.GroupID]int32
 	var jobs []func()
 	now := map[replication.GroupID]int32{}
 	full := map[int32]bool{} // the preferred nodes
+	demoted := n.followDemotions()
 	for t := range n.replicas.all {
 		for number, r := range t.replicas {
 			if r == nil || r.group == nil || !r.part.Serving() || number >= len(t.topic.Partitions) {
 				continue
 			}
 			id := replication.GroupID{Topic: r.topic, Partition: r.number}
-			preferred := t.topic.Partitions[number].PreferredLeader()
-			if preferred == n.opts.NodeID || !n.mayLead(r, preferred) {
+			preferred := n.successor(r, t.topic.Partitions[number], demoted)
+			if preferred < 0 {
 				continue
 			}
 			now[id] = preferred

@@ -107,6 +107,7 @@ type Node struct {
 	tiering    *tier.Service
 	findings   *finding.Registry
 	health     atomic.Pointer[Health] // nil until the node is open, and without a mesh
+	reports    reports
 
 	mesh        *peer.Mesh          // nil: this node is a cluster of its own
 	router      *replication.Router // nil like mesh
@@ -255,6 +256,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	n.startClock(ctx)
 	n.openTiering(settings.Tiering)
 	n.removeOrphans()
+	n.followDemotions()
 	n.reconcile(ctx)
 	n.raft.SetOpening(false)
 	n.opened = time.Now()
@@ -588,6 +590,7 @@ func (n *Node) Resign(ctx context.Context) error {
 	if n.raft == nil || n.mesh == nil {
 		return nil
 	}
+	n.announceShutdown(ctx)
 	shared := false
 	n.eachReplica(func(r *localReplica) {
 		list, leads := r.group.Replicas()

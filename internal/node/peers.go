@@ -150,6 +150,8 @@ func (n *Node) startMesh() error {
 	n.mesh.Handle(peer.Discover, n.answerDiscover)
 	n.mesh.Handle(peer.Join, n.answerJoin)
 	n.mesh.Handle(peer.Start, n.hearStart)
+	n.mesh.Handle(peer.Report, n.answerReport)
+	n.mesh.Handle(peer.Probe, answerProbe)
 	n.router = replication.NewRouter(n.mesh)
 	return nil
 }

@@ -2,16 +2,17 @@ package raftextra
 
 import "time"
 
-// Fault is a failure of a node's own storage. Heartbeats carry it in four bits, so the numbers never change.
+// Fault is a failure of a node's own storage or certificates. Heartbeats carry it in four bits, so the numbers never change.
 type Fault uint8
 
 // The faults.
 const (
-	NoFault       Fault = iota
-	DiskHangs           // a write to the disk does not return
-	DiskFails           // writes to the disk return errors
-	MetadataFails       // the metadata store cannot be written
-	MetadataFull        // the metadata store cannot be written, because its disk is full
+	NoFault            Fault = iota
+	DiskHangs                // a write to the disk does not return
+	DiskFails                // writes to the disk return errors
+	MetadataFails            // the metadata store cannot be written
+	MetadataFull             // the metadata store cannot be written, because its disk is full
+	CertificateExpired       // clients cannot open new connections
 )
 
 // Participation says how far a node takes part in its cluster.
@@ -38,6 +39,11 @@ type Node interface {
 	IsSound(node int32) bool
 	// SetParticipation changes how far this node takes part in its cluster.
 	SetParticipation(Participation)
+	// SetDemoted sets the nodes that get a leadership only if no other node can take it. The caller must not change the slice.
+	SetDemoted(nodes []int32)
+	// GiveUpLeaderships ends this node's leaderships at once, in the groups that have a majority of voters which are
+	// running and not demoted.
+	GiveUpLeaderships()
 	// HangingWrites returns how many partition replicas have been waiting too long for a write, and the longest wait.
 	HangingWrites() (replicas int, longest time.Duration)
 }

@@ -75,7 +75,7 @@ func (s *Server) serveGateways(cfg *Config, health *node.Health) {
 		return func() int { return room() - s.otherConnections() + own() }
 	}
 	if s.Web != nil {
-		s.Web.SetOutage(health.Outage, health.MetadataOutage)
+		s.Web.SetHealth(health)
 		s.Web.SetRoom(func() int { return max(roomFor(s.Web.Connections)(), leastWebConnections) })
 	}
 	open := func(g *Gateway, set configs.GatewayPort) gateway.Port {

@@ -49,8 +49,8 @@ func (s *Server) readyGauge() prometheus.Collector {
 // ready answers 200 if clients may come. With ?amqp, the node must also accept AMQP connections, which a full disk can prevent.
 func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 	err := s.notReady()
-	if outage := s.amqpOutage.Load(); outage != nil && err == nil && r.URL.Query().Has("amqp") {
-		err = (*outage)()
+	if health := s.health.Load(); health != nil && err == nil && r.URL.Query().Has("amqp") {
+		err = (*health).MetadataOutage()
 	}
 	if err != nil {
 		writeText(w, http.StatusServiceUnavailable, err.Error())
@@ -65,10 +65,22 @@ func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 	writeText(w, http.StatusOK, text)
 }
 
-// SetOutage sets the functions that return why the node is out of service, and why it refuses AMQP connections, or nil.
-func (s *Server) SetOutage(outage, amqpOutage func() error) {
-	s.outage.Store(&outage)
-	s.amqpOutage.Store(&amqpOutage)
+// Health says whether the node serves clients.
+type Health interface {
+	// Outage returns why the node is out of service, or nil.
+	Outage() error
+	// MetadataOutage returns why the node refuses AMQP connections, or nil.
+	MetadataOutage() error
+	// StaleAccess reports whether the node must not trust its users and ACLs.
+	StaleAccess() bool
+}
+
+// SetHealth makes the port follow the node's health.
+func (s *Server) SetHealth(health Health) { s.health.Store(&health) }
+
+func (s *Server) hasStaleUsers() bool {
+	health := s.health.Load()
+	return health != nil && (*health).StaleAccess()
 }
 
 // Disconnect closes all connections, because the node has gone out of service.
@@ -76,11 +88,11 @@ func (s *Server) Disconnect(why error) { s.server.Disconnect(why) }
 
 // turnAway responds with 503 if the node is out of service, and reports whether it did.
 func (s *Server) turnAway(w http.ResponseWriter, r *http.Request) bool {
-	outage := s.outage.Load()
-	if outage == nil {
+	health := s.health.Load()
+	if health == nil {
 		return false
 	}
-	why := (*outage)()
+	why := (*health).Outage()
 	if why == nil {
 		return false
 	}

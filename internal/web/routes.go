@@ -28,6 +28,7 @@ func (s *Server) routes() http.Handler {
 	// The APIs check logins and rights themselves. They get wrong paths too, so that those errors have their form.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case s.hasStaleUsers() && !isMonitoring(r.URL.Path) && s.turnAway(w, r):
 		case isOfAPI(r.URL.Path):
 			if !s.turnAway(w, r) {
 				s.serveAPI(s.api.Load(), w, r)
@@ -53,7 +54,7 @@ func (s *Server) serveProfiler(w http.ResponseWriter, r *http.Request) {
 // serveOthers gives a request to the port's own routes, or else to the console. That too checks logins itself.
 func (s *Server) serveOthers(own http.Handler, w http.ResponseWriter, r *http.Request) {
 	switch console, p := s.console.Load(), path.Clean(r.URL.Path); {
-	case p == "/healthz" || p == "/readyz" || p == "/metrics" || strings.HasPrefix(p, "/v1/") || strings.HasPrefix(p+"/", keda.Path):
+	case isMonitoring(p) || strings.HasPrefix(p, "/v1/") || strings.HasPrefix(p+"/", keda.Path):
 		own.ServeHTTP(w, r)
 	case console != nil:
 		(*console).ServeHTTP(w, r)
@@ -63,6 +64,9 @@ func (s *Server) serveOthers(own http.Handler, w http.ResponseWriter, r *http.Re
 		http.NotFound(w, r)
 	}
 }
+
+// isMonitoring reports whether a path is that of a health check or of the metrics.
+func isMonitoring(p string) bool { return p == "/healthz" || p == "/readyz" || p == "/metrics" }
 
 // isOfAPI reports whether a path is below /v1, and is not that of the advice.
 func isOfAPI(p string) bool {

@@ -50,8 +50,7 @@ type Server struct {
 	console    atomic.Pointer[http.Handler] // nil until SetConsole
 	profiler   atomic.Pointer[http.Handler] // nil until SetProfiler
 	room       atomic.Pointer[func() int]   // nil until SetRoom
-	outage     atomic.Pointer[func() error] // nil until SetOutage
-	amqpOutage atomic.Pointer[func() error] // likewise
+	health     atomic.Pointer[Health]       // nil until SetHealth
 	stopping   atomic.Bool                  // see Stopping
 	closing    chan struct{}                // see Closing
 	beginClose sync.Once

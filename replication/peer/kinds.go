@@ -65,12 +65,14 @@ const (
 	Start      Kind = 23 // newest start of the sender's data directory
 	Demand     Kind = 24 // what lets a replica fetch segments faster than its limit
 	Allowance  Kind = 25 // how many bytes of entries the receiver's limit lets the sender copy to it
+	Report     Kind = 26 // what the sender has measured of its disk and its links
+	Probe      Kind = 27 // nothing; the sender times the response
 )
 
 var kindNames = [...]string{
 	"control", "append", "vote", "pre-vote", "timeout-now", "heartbeat", "commit news", "survey", "resign",
 	"leaders", "install", "manifest", "segment", "discover", "join", "propose", "elect", "status", "doubt", "room", "contact", "backlog", "ask", "start",
-	"demand", "allowance",
+	"demand", "allowance", "report", "probe",
 }
 
 // String is the kind's name in messages.

@@ -135,6 +135,7 @@ func expiryFindings(listener string, expires time.Time) []finding.Finding {
 	}
 	verb := "expires"
 	if left <= 0 {
+		severity = finding.Problem // this takes the node out of service, if the others have valid certificates
 		verb = "has expired"
 	}
 	return []finding.Finding{{

@@ -139,7 +139,7 @@ func TestExpiryIsANoteAndThenARisk(t *testing.T) {
 	const day = 24 * time.Hour
 	ca := certtest.NewAuthority(t)
 	for lifetime, want := range map[time.Duration][]finding.Severity{
-		15 * day: nil, 13 * day: {finding.Note}, 40 * time.Second: {finding.Risk}, -time.Minute: {finding.Risk},
+		15 * day: nil, 13 * day: {finding.Note}, 40 * time.Second: {finding.Risk}, -time.Minute: {finding.Problem},
 	} {
 		ca.Lifetime = lifetime
 		s, err := Load(Source{Certificates: ca.Issue(t, pkix.Name{})}, &tls.Config{}, slog.New(slog.DiscardHandler))

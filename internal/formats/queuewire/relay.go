@@ -50,6 +50,15 @@ func SetSilence(broker *kmsg.Tags, cause string) { broker.Set(tagSilence, []byte
 // SilenceOf reads what SetSilence has set. It returns "" if that is missing.
 func SilenceOf(broker *kmsg.Tags) string { return string(TagValue(broker, tagSilence)) }
 
+// tagDemotion is a tag of a broker in a DescribeCluster response: a demotion.Demotion as JSON.
+const tagDemotion = 10003
+
+// SetDemotion says that a broker is demoted, and why.
+func SetDemotion(broker *kmsg.Tags, encoded string) { broker.Set(tagDemotion, []byte(encoded)) }
+
+// DemotionOf reads what SetDemotion has set. It returns "" if that is missing.
+func DemotionOf(broker *kmsg.Tags) string { return string(TagValue(broker, tagDemotion)) }
+
 // tagStale is a tag of a DescribeCluster response: int8, 0.
 const tagStale = 10070
 

@@ -1,6 +1,7 @@
 package simnet
 
 import (
+	"cmp"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -113,6 +114,7 @@ type half struct {
 
 	blocked bool          // like the link
 	extra   time.Duration // like the link
+	speed   int           // like the link
 
 	readBy, writeBy deadline
 }
@@ -134,7 +136,7 @@ func (d *deadline) passed(now time.Time) bool { return !d.at.IsZero() && !now.Be
 func (n *Network) newHalf(r route) *half {
 	l := n.state(r)
 	h := &half{
-		cfg: &n.cfg, route: r, blocked: l.blocked, extra: l.extra,
+		cfg: &n.cfg, route: r, blocked: l.blocked, extra: l.extra, speed: l.speed,
 		rng: rand.New(rand.NewPCG(n.mu.rng.Uint64(), n.mu.rng.Uint64())),
 	}
 	h.cond = sync.NewCond(&h.mu)
@@ -230,6 +232,9 @@ func (h *half) wake() {
 	h.cond.Broadcast()
 }
 
+// limitedPiece is the most that arrives at once on a limited link, where a large write must arrive gradually.
+const limitedPiece = 4 << 10
+
 // write sends p. While the window is full, it waits.
 func (h *half) write(p []byte, c *conn) (int, error) {
 	h.mu.Lock()
@@ -248,6 +253,9 @@ func (h *half) write(p []byte, c *conn) (int, error) {
 			return sent, nil
 		}
 		if room := h.cfg.WindowBytes - h.bytes; room > 0 {
+			if h.speed > 0 {
+				room = min(room, limitedPiece)
+			}
 			part := p[sent:min(len(p), sent+room)]
 			h.send(part, now, c)
 			sent += len(part)
@@ -264,7 +272,7 @@ func (h *half) send(part []byte, now time.Time, c *conn) {
 	if due.Before(h.lastDue) {
 		due = h.lastDue
 	}
-	if speed := h.cfg.BytesPerSecond; speed > 0 {
+	if speed := cmp.Or(h.speed, int(h.cfg.BytesPerSecond)); speed > 0 {
 		due = due.Add(time.Duration(len(part)) * time.Second / time.Duration(speed))
 	}
 	h.lastDue = due
@@ -344,6 +352,7 @@ func (h *half) breakOff(share int, err error) {
 func (h *half) setLink(l link, resume time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.speed = l.speed
 	opened := h.blocked && !l.blocked
 	h.blocked, h.extra = l.blocked, l.extra
 	if opened {

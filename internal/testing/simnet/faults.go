@@ -19,10 +19,15 @@ func (n *Network) Slow(from, to *Host, extra time.Duration) {
 	n.change(from, to, func(l *link) { l.extra = extra })
 }
 
+// Limit sets the bytes a second of each connection on a link; zero ends that.
+func (n *Network) Limit(from, to *Host, speed int) {
+	n.change(from, to, func(l *link) { l.speed = speed })
+}
+
 // Heal opens a link again. What waited arrives after the time of a retransmission.
 func (n *Network) Heal(from, to *Host) { n.change(from, to, func(l *link) { l.blocked = false }) }
 
-// HealAll ends all effects of Block, Slow, Freeze and Pause.
+// HealAll ends all effects of Block, Slow, Limit, Freeze and Pause.
 func (n *Network) HealAll() {
 	n.mu.Lock()
 	var frozen []*Host
@@ -38,7 +43,7 @@ func (n *Network) HealAll() {
 	n.mu.Lock()
 	var routes []route
 	for r, l := range n.mu.links {
-		if l.blocked || l.extra != 0 {
+		if *l != (link{}) {
 			routes = append(routes, r)
 		}
 	}

@@ -61,6 +61,7 @@ type route struct{ from, to netip.Addr }
 type link struct {
 	blocked bool
 	extra   time.Duration // added to each delay
+	speed   int           // bytes a second of each connection; 0: Config.BytesPerSecond
 }
 
 // New returns an empty network.

@@ -35,6 +35,8 @@ type Simulation struct {
 
 	// Sick gives one of three nodes a fault that never ends, in the place of the phases. The seed chooses the node.
 	Sick *Sickness
+	// Slow gives one of three nodes a fault before the phases, until it is demoted. The seed chooses the node.
+	Slow *Slowness
 	// SickFor, if not zero, is when the progress and the reports are checked a second time.
 	SickFor time.Duration
 
@@ -286,7 +288,7 @@ func (s Simulation) run(r *Result, files runFiles) (err error) {
 		err = errors.Join(err, c.Heal(), c.Close())
 	}()
 	w := newWorkload(c, s.Seed, files.recorder, s.topics())
-	w.moving = len(s.Faults) == 0 && s.Sick == nil
+	w.moving = len(s.Faults) == 0 && s.Sick == nil && s.Slow == nil
 	f := newFaults(c, s.Seed)
 	if s.Operator {
 		f.operator = newOperator(w, s.Steady)
@@ -360,6 +362,11 @@ func (s Simulation) phases(c *Cluster, w *workload, f *faults) error {
 	w.startWorkers(working, &workers)
 	if s.Kafka {
 		if err := w.startKafka(ctx, clients.Go); err != nil {
+			return err
+		}
+	}
+	if s.Slow != nil {
+		if err := errors.Join(s.Slow.awaitDemotion(ctx, w, c.nodes[s.Seed%3]), s.heal(c)); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,16 +11,19 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -457,6 +461,117 @@ func TestWithdrawnNodeBlamesNoOthers(t *testing.T) {
 		c.must(err)
 		if !namesProblem(status, c.Node(3), "its disk does not respond") || namesProblem(status, c.Node(1), "") || strings.Contains(fmt.Sprint(status.Problems), "cluster recover") {
 			c.t.Errorf("the problems are %v", status.Problems)
+		}
+	})
+}
+
+func TestNodeWithStaleUsersServesNobody(t *testing.T) {
+	for _, failure := range []error{syscall.ENOSPC, syscall.EIO} {
+		t.Run(failure.Error(), func(t *testing.T) {
+			withHealthyCluster(t, func(c amqpCluster) {
+				c.createOn("events", 3, 2, 1)
+				c.Node(3).disk.FailMetadata(failure)
+				c.callHTTP(2, http.MethodPut, "/v1/queues/first", "{}")
+				c.pass(sickAfter)
+				user := kadm.UpsertSCRAM{User: "anna", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "a password of anna"}
+				altered, err := c.operator(2).Admin.AlterUserSCRAMs(c.t.Context(), nil, []kadm.UpsertSCRAM{user})
+				c.must(cmp.Or(err, altered.Error()))
+				c.pass(5 * time.Second)
+				c.must(c.Node(1).Stop())
+				c.pass(time.Minute)
+				if c.Node(3).Local().Ready() == nil || c.servesKafka(3) {
+					c.t.Error("the node serves clients")
+				}
+				for _, path := range []string{"/v1/queues/jobs", "/api/queues", "/"} {
+					if status := c.callHTTP(3, http.MethodGet, path, ""); status != http.StatusServiceUnavailable {
+						c.t.Errorf("GET %s gets %d", path, status)
+					}
+				}
+				c.wantPublish(2, "events") // the node still votes
+				if leader := c.Node(2).Local().Leader(c.Node(2).Local().Image().Topic("events").ID, 0).Node; leader != 2 {
+					c.t.Errorf("node %d leads", leader)
+				}
+				c.heal()
+				c.pass(time.Minute)
+				c.must(c.Node(3).Local().Ready())
+			})
+		})
+	}
+}
+
+func TestExpiredCertificateTakesOnlyAMinorityOutOfService(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		expire := func(id int32) {
+			c.Node(id).Local().Findings().Add(finding.Source{Name: finding.Certificate, Check: func() []finding.Finding {
+				return []finding.Finding{{Severity: finding.Problem, What: "its certificate has expired"}}
+			}})
+			c.pass(sickAfter)
+		}
+		expire(3)
+		if err := c.Node(3).Local().Ready(); err == nil || c.leads(3) > 0 || !namesProblem(c.status(1), c.Node(3), "certificate has expired") {
+			c.t.Errorf("the node leads %d partitions, its readiness is %v, and the problems are %v", c.leads(3), err, c.status(1).Problems)
+		}
+		expire(2)
+		for _, n := range c.nodes {
+			c.must(n.Local().Ready())
+		}
+	})
+}
+
+// A client tries another node if its connection ends before its first real request.
+func TestNodeThatServesNothingClosesConnectionsAtApiVersions(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.isolate(c.Node(3))
+		c.pass(sickAfter)
+		if c.servesKafka(3) {
+			c.t.Error("the node accepts a connection")
+		}
+	})
+}
+
+func TestLibrdkafkaIsToldOfADeadNodeForLonger(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		listed := func(software string) int {
+			client, err := kgo.NewClient(kgo.SeedBrokers(c.Address(1)), kgo.Dialer(c.ClientHost(1).Dialer()), kgo.SoftwareNameAndVersion(software, "2.12.0"))
+			c.must(err)
+			defer client.Close()
+			resp, err := client.SeedBrokers()[0].Request(c.t.Context(), kmsg.NewPtrMetadataRequest())
+			c.must(err)
+			return len(resp.(*kmsg.MetadataResponse).Brokers)
+		}
+		c.Node(3).Kill(crashfs.DropAll, false)
+		c.pass(8 * time.Second)
+		if librdkafka, other := listed("librdkafka"), listed("other"); librdkafka != 3 || other != 2 {
+			c.t.Errorf("librdkafka is told of %d nodes, and another client of %d", librdkafka, other)
+		}
+		c.pass(3 * time.Second)
+		if nodes := listed("librdkafka"); nodes != 2 {
+			c.t.Errorf("librdkafka is still told of %d nodes", nodes)
+		}
+	})
+}
+
+func TestMetadataNamesNoReplicaOfANewTopicBeforeItLeads(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		for _, n := range c.nodes {
+			n.disk.Slow(200 * time.Millisecond)
+		}
+		var creating sync.WaitGroup
+		defer creating.Wait()
+		creating.Go(func() { c.createOn("new", 3, 2, 1) })
+		client := c.operator(2)
+		for c.t.Context().Err() == nil {
+			resp, err := client.SeedBrokers()[0].Request(c.t.Context(), kmsg.NewPtrMetadataRequest())
+			c.must(err)
+			for _, topic := range resp.(*kmsg.MetadataResponse).Topics {
+				if p := topic.Partitions[0]; *topic.Topic == "new" && p.Leader >= 0 {
+					if _, err := c.Node(p.Leader).Local().Replica(topic.TopicID, 0); err != nil || p.LeaderEpoch < 0 {
+						c.t.Errorf("node %d is named in epoch %d, and its replica has the error %v", p.Leader, p.LeaderEpoch, err)
+					}
+					return
+				}
+			}
+			c.pass(10 * time.Millisecond)
 		}
 	})
 }

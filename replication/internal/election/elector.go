@@ -160,6 +160,8 @@ type Elector struct {
 	Opening  bool // this node does not serve clients yet, so others stand first
 	// Sound reports whether another node is running without a fault. It is called only while Abstains is set.
 	Sound func(node int32) bool
+	// Demoted has the nodes that lead only if the others cannot.
+	Demoted []int32
 	// RaisedBy is how much a restore has added to the terms, if all copies run. It is mostly 0.
 	RaisedBy uint64
 
@@ -453,6 +455,27 @@ func (e *Elector) abstainsFrom(v View) bool {
 	return sound >= Majority(len(v.Voters))
 }
 
+// yieldFor is how long a demoted node leaves an election to the others. Then it stands too, because they may need its entries.
+const yieldFor = 5 * time.Second
+
+// yields reports whether this node is demoted, and the group has a majority of voters that are heard and not demoted.
+func (e *Elector) yields(v View) bool {
+	mayLead := func(node int32) bool { return e.alive(node) && !slices.Contains(e.Demoted, node) }
+	return slices.Contains(e.Demoted, e.self) && v.Reachable(mayLead) >= Majority(len(v.Voters))
+}
+
+// Yield gives up the groups that a demoted node leads, unless they need it.
+func (e *Elector) Yield(now time.Time) {
+	for _, s := range e.Seats {
+		if s.led == 0 {
+			continue
+		}
+		if v, _ := s.View(); e.yields(v) {
+			e.Resign(s, now)
+		}
+	}
+}
+
 // own returns the report about this node's replica.
 func (e *Elector) own(s *seat, v View, ok bool, now time.Time) Report {
 	r := Report{Group: s.id}
@@ -472,13 +495,16 @@ func (e *Elector) own(s *seat, v View, ok bool, now time.Time) Report {
 	if e.mayStand(s, v, now) {
 		r.Flags |= reportMayStand
 	}
-	if e.Opening {
+	if e.Opening || slices.Contains(e.Demoted, e.self) {
 		r.Flags |= reportOpening
 	}
 	return r
 }
 
 func (e *Elector) mayStand(s *seat, v View, now time.Time) bool {
+	if e.yields(v) && (s.race == nil || now.Sub(s.race.began) < yieldFor) {
+		return false
+	}
 	return v.Voter && v.Last > 0 && !e.Retiring && !e.abstainsFrom(v) && !s.Hangs(now)
 }
 

@@ -34,7 +34,7 @@ const (
 	reportLeads                              // it leads, in its term
 	reportStands                             // it stands for election, or is about to
 	reportMayStand                           // it may stand
-	reportOpening                            // its node is still opening replicas, so others stand first
+	reportOpening                            // its node is still opening replicas or is demoted, so others stand first
 )
 
 // Has reports whether a flag is set.

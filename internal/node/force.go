@@ -163,7 +163,7 @@ func (n *Node) bestLeft(ctx context.Context, p *cluster.PartitionMeta, id replic
 		}
 		if err != nil {
 			return best, found, protocol.Errorf(kerr.EligibleLeadersNotAvailable,
-				"what the replica on node %d has is not known: %v; to continue without it, %s", r.Node, err, n.wayWithout(id))
+				"what the replica on node %d has is not known: %v; %s", r.Node, err, n.wayWithout(id))
 		}
 		better := cmp.Or(cmp.Compare(q.Told.LastTerm, found.Told.LastTerm), cmp.Compare(q.Told.Index, found.Told.Index))
 		if best == (cluster.Replica{}) || better > 0 {
@@ -177,7 +177,7 @@ func (n *Node) bestLeft(ctx context.Context, p *cluster.PartitionMeta, id replic
 // advice differs, because nobody is left when that node stops.
 func (n *Node) wayWithout(id replication.GroupID) string {
 	if len(n.machine.Image().Nodes()) > 1 || n.Lost(id.Topic, id.Partition) == nil {
-		return "stop that node, or see docs/operation/disks.md if the replica is damaged"
+		return "to continue without it, stop that node, or see docs/operation/disks.md if the replica is damaged"
 	}
 	return "check that its disk is mounted; if its files are lost for good, delete the topic (one of the broker's own is created anew at its next use)"
 }

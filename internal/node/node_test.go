@@ -204,7 +204,7 @@ func TestDamagedOffsetsTopicIsDeleted(t *testing.T) {
 	defer b.stop(t)
 	must(t, b.node.WaitAllReady(ctx))
 	for _, force := range []func(context.Context, [16]byte, int32) error{b.node.Force, b.node.ForceEmpty} {
-		if err := force(ctx, old, 0); err == nil || !strings.Contains(err.Error(), "manifest") || !strings.Contains(err.Error(), "to continue without it, delete the topic") {
+		if err := force(ctx, old, 0); err == nil || !strings.Contains(err.Error(), "manifest") || !strings.Contains(err.Error(), "if its files are lost for good, delete the topic") {
 			t.Errorf("recovery says: %v", err)
 		}
 	}

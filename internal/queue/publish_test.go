@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/testing/queuerig"
 	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol/record"
@@ -52,7 +53,7 @@ func TestPublishRepeatsTheBatchAsItWasBuilt(t *testing.T) {
 		r, err := s.host.ReplicaByID(topic.ID, 0)
 		return err == nil && r.Serving() && s.HasLeader(topic.ID, 0)
 	})
-	_, err = s.Publish(t.Context(), topic.ID, 0, batch, 0)
+	_, err = s.Publish(t.Context(), peercall.PublishRequest{Key: peercall.Key{Topic: topic.ID}, Batch: batch})
 	must(t, err)
 	if &n.first[0] != &batch[0] {
 		t.Error("the first attempt has copied the batch")

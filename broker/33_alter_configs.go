@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/node"
-	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/queue"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/protocol"

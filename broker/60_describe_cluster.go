@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
-	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/fanfold/fanfold/internal/node/demotion"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/internal/text/units"
 )

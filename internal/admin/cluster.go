@@ -17,12 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/featurelevel"
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/formats/backupwire"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/formats/tierwire"
-	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 

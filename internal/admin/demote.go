@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/fanfold/fanfold/internal/node/demotion"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/internal/text/units"
 	"github.com/fanfold/fanfold/internal/wait"

@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/formats/findingwire"
-	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/risk"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/finding"
-	"github.com/fanfold/fanfold/internal/node/demotion"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
-	"github.com/fanfold/fanfold/internal/node/demotion"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/replication/peer"
 )

@@ -158,7 +158,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 }
 
 // notFiles look like paths of this repository, and are none.
-var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/hold-delays", "cluster/upgrade-hold", "cluster/last-backup", "broker/NN_name.go", "log/slog"}
+var notFiles = []string{"cluster/hold", "cluster/held-copy", "cluster/hold-delays", "cluster/upgrade-hold", "cluster/last-backup", "cluster/demoted/NODE", "broker/NN_name.go", "log/slog"}
 
 // TestNamedFilesExist checks paths in backticks, such as those in the map of docs/internals/packages.md.
 // They may have wildcards.
@@ -232,7 +232,7 @@ func codeOf(text string) string {
 var notOurs = []string{
 	"batch.size", "client.rack", "cluster.local", "group.instance.id", "group.protocol", "group.version", "linger.ms", "max.poll.interval.ms", "session.timeout.ms",
 	"share.version", "transaction.version", "transactional.id", "transaction.timeout.ms", "processing.guarantee", "exactly.once.source.support", "isolation.level", "sasl.mechanism", "security.protocol", "fanfold.deliver.after", "fanfold.deliver.at",
-	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "share.acquire.mode",
+	"controller.quorum.voters", "https.ca.location", "num.io.threads", "max.poll.records", "socket.timeout.ms", "share.acquire.mode",
 	"fanfold.priority", "fanfold.ttl", "fanfold.result", "fanfold.ending",
 	"job.arguments", "job.attempt", "job.data", "job.deliveries", "job.headers", "job.id", "job.shutdown", "job.signal", "job.stopped", "job.value", "queue.job", "data.user.tags", // of the libraries
 	"fanfold.task", "fanfold.testing", "django.tasks", "context.attempt", "fanfold.unset", // of tasks

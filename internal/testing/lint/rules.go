@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"internal/peercall"},
 	{"internal/host", "internal/kube"},
 	{"internal/formats/backupwire", "internal/node"},
-	{"internal/featurelevel", "internal/files/declared", "internal/tier"},
+	{"internal/demotion", "internal/featurelevel", "internal/files/declared", "internal/tier"},
 	{"cluster", "coordinator", "partition", "replication"},
 	{"log", "internal/auth", "internal/formats/findingwire", "internal/machine", "internal/formats/mirrorwire", "internal/telemetry", "internal/formats/manifest", "internal/formats/tierwire"},
 	{"internal/formats/amqp/message"}, // a format of records, which a redrive has to know

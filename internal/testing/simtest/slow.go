@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fanfold/fanfold/internal/node/demotion"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 

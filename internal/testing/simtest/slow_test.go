@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/fanfold/fanfold/internal/admin"
-	"github.com/fanfold/fanfold/internal/node/demotion"
+	"github.com/fanfold/fanfold/internal/demotion"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
 	"github.com/fanfold/fanfold/internal/testing/longtest"

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fanfold/fanfold/internal/testing/alerttest"
 	"github.com/fanfold/fanfold/internal/testing/libload"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
@@ -56,9 +57,11 @@ var soakSettings = []string{
 
 // TestSoak runs three secured nodes for an hour, under a steady load of all four protocols, with the Go library,
 // tasks and their results, a push queue, SNS, schedules, backups and a tiered topic. Nodes are restarted, killed and silent, leaders and coordinators move, and topics get more
-// partitions. Nothing may be lost, everything must make progress all the time, and nothing may grow in the second half. bench/README.md describes it.
+// partitions. Nothing may be lost, everything must make progress all the time, nothing may grow in the second half,
+// and the cluster must be silent between the faults. bench/README.md describes it.
 func TestSoak(t *testing.T) {
 	longtest.OnlyLong(t, "it takes an hour")
+	alerttest.Require(t)
 	length := *soakLength
 	if end, limited := t.Deadline(); limited && time.Until(end) < length+soakExtra {
 		t.Fatalf("go test would end this run before it is done: add -timeout %v", length+2*soakExtra)
@@ -71,7 +74,9 @@ func TestSoak(t *testing.T) {
 	archive, schedules := s.beginArchive(), s.beginSchedules()
 	backups := s.beginBackups(min(length/8, 2*time.Minute), archive, schedules)
 	s.client(s.browse)
-	s.run(length, s.newFaults(logs, library), queues.ledger)
+	quiet := s.beginSilence()
+	s.run(length, s.newFaults(logs, library), queues.ledger, quiet)
+	quiet.checkAlerts()
 
 	s.profile("end")
 	s.stop()
@@ -195,7 +200,7 @@ func (s *soak) newFaults(logs *soakLogs, library *soakLibrary) (next func()) {
 }
 
 // run does faults, and takes samples between them, until the time is over or the test has failed.
-func (s *soak) run(length time.Duration, fault func(), jobs *ledger) {
+func (s *soak) run(length time.Duration, fault func(), jobs *ledger, quiet *soakSilence) {
 	calm := min(time.Minute, length/5)
 	began := time.Now()
 	faulted, reported, halved := began, time.Duration(0), false
@@ -203,10 +208,12 @@ func (s *soak) run(length time.Duration, fault func(), jobs *ledger) {
 		if time.Since(faulted) > calm {
 			fault()
 			faulted = time.Now()
+			quiet.faultEnded()
 		}
 		s.fleet.wait(min(calm/6, max(2*time.Second, length/720))) // enough samples also where faults take long
 		now := time.Since(began)
 		s.sample(now)
+		quiet.check()
 		for _, name := range s.progress.stalled(soakStall) {
 			s.t.Errorf("for %v there was no progress in: %s", soakStall, name)
 		}

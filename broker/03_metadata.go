@@ -69,7 +69,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = may.clusterOperations()
 	}
-	for _, n := range s.shownNodes(c.keepsListed) {
+	for _, n := range s.shownNodes(func(node int32) bool { return c.keepsListed(req, node) }) {
 		host, port, ok := c.address(n)
 		if !ok {
 			continue
@@ -94,9 +94,10 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 const librdkafkaListsFor = 10 * time.Second
 
 // keepsListed reports whether a silent node stays in the client's metadata.
-func (c *conn) keepsListed(node int32) bool {
+func (c *conn) keepsListed(req *kmsg.MetadataRequest, node int32) bool {
 	s := c.srv
-	if c.librdkafka.Load() && s.health.Silence(node) < librdkafkaListsFor {
+	// Admin calls name no topics, and would wait for a response from each listed node.
+	if c.librdkafka.Load() && len(req.Topics) > 0 && s.health.Silence(node) < librdkafkaListsFor {
 		return true
 	}
 	// Clients hang up on a broker that is not listed, and a worker would lose its jobs with that.

@@ -88,7 +88,10 @@ func (c *conn) push(k *call) {
 	}
 	c.mu.last = k
 	c.mu.calls++
-	c.mu.window.unconfirmed += k.producedBytes
+	if k.producedBytes > 0 {
+		c.mu.window.Add(k.producedBytes)
+		c.srv.unconfirmed.Add(int64(k.producedBytes))
+	}
 }
 
 // completer says who calls complete. That decides who writes the answer.
@@ -189,7 +192,7 @@ func (c *conn) takeDone() (run *call, n int) {
 		last = k
 		n++
 		if k.producedBytes > 0 {
-			c.mu.window.respond(k)
+			c.confirmBytes(k.producedBytes, !k.produce.failed.Load())
 		}
 	}
 	if n == 0 {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/budget"
+	"github.com/fanfold/fanfold/internal/inflight"
 	"github.com/fanfold/fanfold/internal/wire"
 )
 
@@ -93,7 +94,7 @@ type conn struct {
 		closed      bool // nothing is read or written any more
 		detached    bool // calls that complete from now on are finished at once
 
-		window produceWindow
+		window inflight.Window // of its Produce requests
 
 		queueFirst, queueLast *call // these wait for the queue's goroutine
 		queueRuns             bool
@@ -472,7 +473,7 @@ func (c *conn) readFrame(p []byte, b *budget.Budget) error {
 func (c *conn) awaitRoom() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for (c.mu.calls >= c.srv.cfg.MaxPipelined || c.mu.window.isFull()) && !c.mu.closed {
+	for (c.mu.calls >= c.srv.cfg.MaxPipelined || c.isWindowFull()) && !c.mu.closed {
 		if c.claimWriter() {
 			c.mu.Unlock()
 			c.writeDone()
@@ -546,6 +547,7 @@ func (c *conn) teardown() {
 		}
 	}
 	c.mu.first, c.mu.last, c.mu.calls = nil, nil, 0
+	c.confirmBytes(c.mu.window.Unconfirmed(), false)
 	c.mu.detached = true
 	c.mu.Unlock()
 	for _, k := range drop {

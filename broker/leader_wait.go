@@ -30,6 +30,10 @@ const (
 	servingHold  = 500 * time.Millisecond
 	servingPause = 5 * time.Second
 
+	// electedHold replaces servingHold for a replica that is elected. If the node refused the first batches and then
+	// began to serve, it would store later ones before them.
+	electedHold = 5 * time.Second
+
 	// mostHeld is the largest number of answers that may wait.
 	mostHeld = 10_000
 )
@@ -160,6 +164,7 @@ func (s *Server) awaitServing(t *cluster.Topic, partition int32, r Replica) bool
 	if decided() {
 		return true
 	}
+	began := time.Now()
 	timer := time.NewTimer(servingHold)
 	defer timer.Stop()
 	for {
@@ -170,7 +175,10 @@ func (s *Server) awaitServing(t *cluster.Topic, partition int32, r Replica) bool
 		select {
 		case <-changed:
 		case <-timer.C:
-			return false
+			if !s.node.Confirmed(t.ID, partition) || time.Since(began) >= electedHold {
+				return false
+			}
+			timer.Reset(servingHold)
 		case <-s.host.Stopping():
 			return false
 		}

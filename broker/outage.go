@@ -41,9 +41,13 @@ func (s *Server) disconnectClients(error) {
 // chooses a node by itself, and must be able to examine the last node of a cluster.
 func (c *conn) sendElsewhere() bool { return c.srv.health.Outage() != nil && c.dismiss() }
 
-// turnAwayEarly closes a new connection that the node would not serve. A client then tries another node, whereas
-// librdkafka does not repeat the Metadata request of list_topics if the connection ends later.
+// turnAwayEarly closes a new connection of librdkafka that the node would not serve. It then tries another node, whereas
+// it does not repeat the Metadata request of list_topics if the connection ends later. kafka-python crashes if its
+// connection ends this early.
 func (c *conn) turnAwayEarly() {
+	if !c.librdkafka.Load() {
+		return
+	}
 	health := c.srv.health
 	if health.Withdrawn() || health.StaleAccess() || health.Outage() != nil && !c.srv.servesAny() {
 		c.dismiss()

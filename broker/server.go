@@ -54,8 +54,9 @@ type Server struct {
 	queueCalls    queue.CallHandler // nil: clients manage queues with Kafka's requests
 	placing       chan struct{}     // has one entry while a request places partitions
 
-	produces atomic.Int64 // unanswered ones
-	watched  atomic.Int64 // partitions that waiting fetches watch
+	produces    atomic.Int64 // unanswered ones
+	unconfirmed atomic.Int64 // bytes of Produce requests that wait for their responses
+	watched     atomic.Int64 // partitions that waiting fetches watch
 
 	node         servedNode // empty before Serve
 	host         *host.Host // owns all goroutines

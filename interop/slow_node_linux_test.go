@@ -38,7 +38,7 @@ var slowFaults = []struct {
 		}
 		return nil
 	}},
-	{"stopped 90 % of the time", "it responds slowly", func(ctx context.Context, c *securedNodes) (err error) {
+	{"stopped 90 % of the time", "its process stalls", func(ctx context.Context, c *securedNodes) (err error) {
 		pid := c.processes[slowNode].PID()
 		for err == nil && wait.For(ctx, 50*time.Millisecond) {
 			err = syscall.Kill(pid, syscall.SIGSTOP)

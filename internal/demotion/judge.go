@@ -42,7 +42,7 @@ type history struct {
 	stopping bool          // its last report announced a shutdown
 	down     time.Duration // for how long it has been silent without such a report
 	slow     Demotion      // zero unless it is in a slow period
-	differed time.Duration // for how long the measurements have contradicted slow
+	differed time.Duration // how much longer the measurements have lately contradicted slow than confirmed it
 
 	incidents int
 	well      time.Duration // since the last incident; 0 during one
@@ -74,10 +74,9 @@ func (h *history) observe(n Node, slow Demotion) {
 	if n.Up || h.stopping {
 		h.down = 0
 	}
-	h.differed += Interval
 	if (slow.Cause == "") == (h.slow.Cause == "") {
-		h.differed = 0
-	} else if h.differed >= sustained {
+		h.differed = max(0, h.differed-Interval) // not at once, because a disk may be slow in bursts
+	} else if h.differed += Interval; h.differed >= sustained {
 		h.slow = slow
 		h.differed = 0
 	}

@@ -81,6 +81,41 @@ func TestSlowPeriodsAreIncidents(t *testing.T) {
 	}
 }
 
+func TestNodeThatIsSlowMostOfTheTimeIsDemoted(t *testing.T) {
+	c := newCourt(3)
+	for cycle := range 9 {
+		c.nodes[1].Report.Stall = time.Second
+		c.pass(13 * time.Second)
+		c.nodes[1].Report.Stall = 0
+		c.pass(7 * time.Second)
+		if cause := c.current[1].Cause; cycle > 0 && cause != SlowProcess {
+			t.Errorf("after cycle %d, the cause is %q", cycle, cause)
+		}
+	}
+}
+
+func TestNodeWhoseConsumersFillItsWayOutIsNotSlow(t *testing.T) {
+	reports := map[int32]*Report{}
+	for id := range int32(3) {
+		reports[id] = &Report{Backlog: id == 0, Links: map[int32]Link{}}
+		for peer := range int32(3) {
+			link := Link{RoundTrip: time.Millisecond, Transfer: 10 * time.Millisecond}
+			if id == 0 {
+				link.Transfer = 4 * time.Second
+			}
+			if id == 0 || peer == 0 {
+				link.RoundTrip = 400 * time.Millisecond
+			}
+			if peer != id {
+				reports[id].Links[peer] = link
+			}
+		}
+	}
+	if slow := findSlow(reports, 3); len(slow) > 0 {
+		t.Errorf("these are slow: %v", slow)
+	}
+}
+
 func TestNewLeaderEndsNoDemotion(t *testing.T) {
 	c := newCourt(3)
 	c.nodes[1].Report.Sync = time.Second
@@ -132,7 +167,7 @@ func TestMeterCountsAnOperationThatDoesNotEnd(t *testing.T) {
 }
 
 func FuzzReport(f *testing.F) {
-	seed := &Report{Backlog: true, Index: 7, Access: 9, Sync: time.Second, Links: map[int32]Link{2: {RoundTrip: time.Millisecond, Transfer: time.Minute}}}
+	seed := &Report{Backlog: true, Index: 7, Access: 9, Sync: time.Second, Stall: time.Minute, Links: map[int32]Link{2: {RoundTrip: time.Millisecond, Transfer: time.Minute}}}
 	if got, err := DecodeReport(seed.Encode()); err != nil || !reflect.DeepEqual(got, seed) {
 		f.Fatalf("%+v is decoded as %+v, %v", seed, got, err)
 	}

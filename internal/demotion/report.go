@@ -9,15 +9,15 @@ import (
 // Report is what a node tells all others about itself, about once a second. Its numbers are big-endian, and its durations
 // are uint32 in milliseconds. A reader ignores whatever follows the links.
 //
-//	flags           uint8    1: Stopping; 2: StaleAccess; 4: Backlog
+//	flags           uint8    1: Stopping; 2: RefusesClients; 4: Backlog
 //	index, access   uint64 × 2
-//	sync            duration
+//	sync, stall     duration × 2
 //	links           uint16, and then for each: node int32, round trip, transfer
 type Report struct {
 	// Stopping says that the node is being shut down, so that its absence is no outage.
 	Stopping bool
-	// StaleAccess says that the node lacks changes of users, ACLs or keys, and serves no clients.
-	StaleAccess bool
+	// RefusesClients says that the node is out of service because its users are stale or its certificate has expired.
+	RefusesClients bool
 	// Backlog says that entries wait for one of the node's links. Only then do the nodes measure Link.Transfer.
 	Backlog bool
 
@@ -25,7 +25,9 @@ type Report struct {
 	Index, Access uint64
 
 	// Sync is how long the node's disk takes to write and sync one block.
-	Sync  time.Duration
+	Sync time.Duration
+	// Stall is how late the node's process wakes up.
+	Stall time.Duration
 	Links map[int32]Link // by peer
 }
 
@@ -39,12 +41,12 @@ type Link struct {
 const TransferBytes = 1 << 20
 
 const (
-	reportHeadBytes = 1 + 8 + 8 + 4 + 2
+	reportHeadBytes = 1 + 8 + 8 + 4 + 4 + 2
 	linkBytes       = 4 + 4 + 4
 )
 
 // flags returns the fields in the order of their bits.
-func (r *Report) flags() []*bool { return []*bool{&r.Stopping, &r.StaleAccess, &r.Backlog} }
+func (r *Report) flags() []*bool { return []*bool{&r.Stopping, &r.RefusesClients, &r.Backlog} }
 
 // Encode returns the report's bytes.
 func (r *Report) Encode() []byte {
@@ -57,6 +59,7 @@ func (r *Report) Encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, r.Index)
 	b = binary.BigEndian.AppendUint64(b, r.Access)
 	b = appendMillis(b, r.Sync)
+	b = appendMillis(b, r.Stall)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(r.Links)))
 	for node, link := range r.Links {
 		b = binary.BigEndian.AppendUint32(b, uint32(node))
@@ -81,11 +84,11 @@ func DecodeReport(b []byte) (*Report, error) {
 	if len(b) < reportHeadBytes {
 		return nil, errShortReport
 	}
-	r := &Report{Index: binary.BigEndian.Uint64(b[1:]), Access: binary.BigEndian.Uint64(b[9:]), Sync: millisAt(b[17:])}
+	r := &Report{Index: binary.BigEndian.Uint64(b[1:]), Access: binary.BigEndian.Uint64(b[9:]), Sync: millisAt(b[17:]), Stall: millisAt(b[21:])}
 	for bit, isSet := range r.flags() {
 		*isSet = b[0]&(1<<bit) != 0
 	}
-	count := int(binary.BigEndian.Uint16(b[21:]))
+	count := int(binary.BigEndian.Uint16(b[25:]))
 	b = b[reportHeadBytes:]
 	if len(b) < count*linkBytes {
 		return nil, errShortReport

@@ -22,33 +22,36 @@ var measures = []struct {
 	of    func(reports map[int32]*Report, node int32) time.Duration
 }{
 	{SlowDisk, 200 * time.Millisecond, func(reports map[int32]*Report, node int32) time.Duration { return reports[node].Sync }},
+	{SlowProcess, 200 * time.Millisecond, func(reports map[int32]*Report, node int32) time.Duration { return reports[node].Stall }},
 	{SlowLink, time.Second, bestLink(func(l Link) time.Duration { return l.Transfer })},
 	{SlowResponses, 200 * time.Millisecond, roundTrip},
 }
 
-// roundTrip is 0 for a node with a backlog, because its own traffic may fill the network's buffers. The test transfer then
-// shows whether another node would do better.
+// roundTrip is 0 while any node has a backlog, because the cluster's own traffic may fill the network's buffers. The test
+// transfers then show whether another node would do better.
 func roundTrip(reports map[int32]*Report, node int32) time.Duration {
-	if reports[node].Backlog {
-		return 0
+	for _, report := range reports {
+		if report.Backlog {
+			return 0
+		}
 	}
 	return bestLink(func(l Link) time.Duration { return l.RoundTrip })(reports, node)
 }
 
-// bestLink returns a measure that is long only if all links from a node are slow, or all links to it. So a slow node does
-// not make its peers look slow.
+// bestLink returns a measure that is long only if all links of a node are slow, in both directions. So a slow node does not
+// make its peers look slow, and neither is a node slow whose consumers fill its way out.
 func bestLink(of func(Link) time.Duration) func(map[int32]*Report, int32) time.Duration {
 	return func(reports map[int32]*Report, node int32) time.Duration {
-		var out, in []time.Duration
+		var all []time.Duration
 		for peer, report := range reports {
 			if link, measured := reports[node].Links[peer]; measured {
-				out = append(out, of(link))
+				all = append(all, of(link))
 			}
 			if link, measured := report.Links[node]; measured {
-				in = append(in, of(link))
+				all = append(all, of(link))
 			}
 		}
-		return max(shortest(out), shortest(in))
+		return shortest(all)
 	}
 }
 

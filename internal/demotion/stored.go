@@ -27,6 +27,7 @@ type Cause string
 const (
 	ByOperator    Cause = "operator"
 	SlowDisk      Cause = "slow_disk"
+	SlowProcess   Cause = "slow_process"
 	SlowResponses Cause = "slow_responses"
 	SlowLink      Cause = "slow_link"
 	Unstable      Cause = "unstable"
@@ -94,9 +95,12 @@ func (d Demotion) Finding(node int32) finding.Finding {
 	case SlowDisk:
 		f.What = fmt.Sprintf(demoted+"its disk is slow: a sync took %v, against %v on the other nodes", own, others)
 		f.Fix = "check its disk, and what else uses it" + returns
+	case SlowProcess:
+		f.What = fmt.Sprintf(demoted+"its process stalls: it woke up %v late, against %v on the other nodes", own, others)
+		f.Fix = "check its CPU limit, its memory and what else runs on its machine" + returns
 	case SlowResponses:
 		f.What = fmt.Sprintf(demoted+"it responds slowly: a round trip took %v, against %v between the other nodes", own, others)
-		f.Fix = "check its CPU, its memory and its network" + returns
+		f.Fix = "check its network link" + returns
 	case SlowLink:
 		f.What = fmt.Sprintf(demoted+"its network is slow: 1 MiB took at least %v, against %v between the other nodes", own, others)
 		f.Fix = "check its network link, and what else uses it" + returns

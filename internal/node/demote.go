@@ -21,11 +21,11 @@ const (
 	giveUpAfter = 10 * time.Second
 )
 
-// isDemoted reports whether a node should lead nothing. A node with stale users cannot learn of a demotion from the
-// metadata, so it demotes itself.
+// isDemoted reports whether a node should lead nothing. A node that refuses its clients demotes itself, because it may
+// be unable to learn of a demotion from the metadata.
 func (n *Node) isDemoted(image *cluster.Image, id int32) bool {
 	report := n.reports.of(id)
-	return report != nil && report.StaleAccess || demotion.Of(image, id).Cause != ""
+	return report != nil && report.RefusesClients || demotion.Of(image, id).Cause != ""
 }
 
 // followDemotions tells the elections which nodes are demoted, and returns these.

@@ -73,11 +73,14 @@ const (
 	following
 	// withdrawn means that the node is out of service, and appears dead to the others.
 	withdrawn
+	// refusing means that the node is out of service and demoted, but still replicates and votes. It keeps its connections
+	// to the peers, which could not be opened again with an expired certificate.
+	refusing
 )
 
 func (s standing) participation() raftextra.Participation {
 	switch s {
-	case inService:
+	case inService, refusing:
 		return raftextra.Participates
 	case withdrawn:
 		return raftextra.Withdrawn
@@ -114,6 +117,8 @@ func (o observation) standing() standing {
 	switch {
 	case o.fault == raftextra.NoFault, !o.majoritySound:
 		return inService
+	case o.fault == raftextra.CertificateExpired:
+		return refusing
 	case o.fault == raftextra.MetadataFull:
 		// Replicas fill up together, and workers must be able to drain the queues through every node.
 		return following
@@ -141,7 +146,7 @@ func (s healthState) next(o observation) healthState {
 	case s.standing == withdrawn && faultText[o.fault] != nil:
 		s.outage = faultText[o.fault]
 	case s.standing == withdrawn: // the fault has just ended, and remains the reason
-	case s.outage != nil && o.cutOff && o.fault == raftextra.CertificateExpired: // the peers refuse that certificate too
+	case s.standing == refusing:
 		s.outage = errCertificate
 	case s.alone >= cutOffAfter, s.outage != nil && o.cutOff:
 		s.outage = errCutOff
@@ -178,6 +183,9 @@ func (h *Health) MetadataOutage() error {
 	}
 	return h.Outage()
 }
+
+// refusesClients reports whether the node is out of service although the others still count on its replicas.
+func (h *Health) refusesClients() bool { return h.StaleAccess() || h.state.Load().standing == refusing }
 
 // StaleAccess reports whether the node must not trust its users, ACLs and access keys. It is then also out of service.
 func (h *Health) StaleAccess() bool { return h != nil && h.state.Load().accessLag.isStale() }
@@ -246,6 +254,7 @@ func (n *Node) startHealth() {
 	n.done.Go(func() { h.run(n.running) })
 	n.done.Go(func() { h.watchCertificates(n.running) })
 	n.done.Go(func() { n.runReports(n.running, h) })
+	n.done.Go(func() { n.reports.measureStalls(n.running) })
 	n.done.Go(func() { n.runJudge(n.running, h) })
 	n.done.Go(func() { n.runDemotions(n.running) })
 }

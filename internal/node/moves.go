@@ -238,14 +238,15 @@ func (n *Node) runBalance(ctx context.Context) {
 	}
 }
 
-// successor returns the node to which this one should hand a partition that it leads, or −1.
-func (n *Node) successor(r *localReplica, p cluster.PartitionMeta, demoted []int32) int32 {
+// successor returns the node to which this one should hand a partition that it leads, or −1. A node whose disk is full would
+// give the leadership away again.
+func (n *Node) successor(r *localReplica, p cluster.PartitionMeta, demoted []int32, isFull func(node int32) bool) int32 {
 	candidates := p.Wanted()
 	if !slices.Contains(demoted, n.opts.NodeID) {
 		candidates = candidates[:1]
 	}
 	for _, c := range candidates {
-		if c.Node != n.opts.NodeID && !slices.Contains(demoted, c.Node) && n.mayLead(r, c.Node) {
+		if c.Node != n.opts.NodeID && !slices.Contains(demoted, c.Node) && n.mayLead(r, c.Node) && !isFull(c.Node) {
 			return c.Node
 		}
 	}
@@ -258,7 +259,13 @@ func (n *Node) successor(r *localReplica, p cluster.PartitionMeta, demoted []int
 func (n *Node) balance(ctx context.Context, before map[replication.GroupID]int32) map[replication.GroupID]int32 {
 	var jobs []func()
 	now := map[replication.GroupID]int32{}
-	full := map[int32]bool{} // the preferred nodes
+	full := map[int32]bool{}
+	isFull := func(node int32) bool {
+		if _, known := full[node]; !known {
+			full[node] = n.isFull(ctx, node)
+		}
+		return full[node]
+	}
 	demoted := n.followDemotions()
 	for t := range n.replicas.all {
 		for number, r := range t.replicas {
@@ -266,18 +273,12 @@ func (n *Node) balance(ctx context.Context, before map[replication.GroupID]int32
 				continue
 			}
 			id := replication.GroupID{Topic: r.topic, Partition: r.number}
-			preferred := n.successor(r, t.topic.Partitions[number], demoted)
+			preferred := n.successor(r, t.topic.Partitions[number], demoted, isFull)
 			if preferred < 0 {
 				continue
 			}
 			now[id] = preferred
 			if was, ok := before[id]; ok && was == preferred {
-				if _, known := full[preferred]; !known {
-					full[preferred] = n.isFull(ctx, preferred)
-				}
-				if full[preferred] {
-					continue // it would give the leadership away again
-				}
 				jobs = append(jobs, func() {
 					ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 					defer cancel()

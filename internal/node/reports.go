@@ -20,6 +20,7 @@ const reportLasts = 20 * time.Second
 // reports measures a node's disk and links, and exchanges the results with its peers.
 type reports struct {
 	sync     demotion.Meter // of the disk probe
+	stall    demotion.Meter // of how late a timer fires
 	stopping atomic.Bool
 
 	links map[int32]*linkMeters // only runReports uses it
@@ -98,6 +99,15 @@ func (n *Node) runReports(ctx context.Context, h *Health) {
 	}
 }
 
+// measureStalls measures how late this process wakes up, until ctx ends.
+func (r *reports) measureStalls(ctx context.Context) {
+	for ctx.Err() == nil {
+		r.stall.Begin(time.Now().Add(healthInterval), nil)
+		completed := wait.For(ctx, healthInterval)
+		r.stall.End(time.Now(), completed)
+	}
+}
+
 func (n *Node) sendReports(h *Health) {
 	image := n.Image()
 	report := n.measure(image, h)
@@ -135,8 +145,8 @@ func (n *Node) measure(image *cluster.Image, h *Health) *demotion.Report {
 	now := time.Now()
 	access := h.access.of(image)
 	report := &demotion.Report{
-		Stopping: n.reports.stopping.Load(), StaleAccess: h.StaleAccess(), Index: access.index, Access: access.sum,
-		Sync: n.reports.sync.Read(now), Links: map[int32]demotion.Link{},
+		Stopping: n.reports.stopping.Load(), RefusesClients: h.refusesClients(), Index: access.index, Access: access.sum,
+		Sync: n.reports.sync.Read(now), Stall: n.reports.stall.Read(now), Links: map[int32]demotion.Link{},
 	}
 	links := map[int32]*linkMeters{}
 	for _, member := range image.Nodes() {

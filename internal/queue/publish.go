@@ -50,6 +50,18 @@ type Published struct {
 // and after other errors it is not. KAFKA_STORAGE_ERROR says that the disk is full. The caller must not use
 // the batch again.
 func (s *Service) Publish(ctx context.Context, req peercall.PublishRequest) (Published, error) {
+	if !s.publishing.Enter(ctx, req.Key, len(req.Batch), admitWithin) {
+		return Published{}, protocol.Errorf(kerr.LeaderNotAvailable, "the message is not stored: partition %d gets messages faster than its replicas store them; try again", req.Partition)
+	}
+	published, err := s.publish(ctx, req)
+	s.publishing.Leave(req.Key, len(req.Batch), err == nil)
+	return published, err
+}
+
+// admitWithin is how long a batch waits for the earlier ones of an overloaded partition.
+const admitWithin = 5 * time.Second
+
+func (s *Service) publish(ctx context.Context, req peercall.PublishRequest) (Published, error) {
 	header := [record.HeaderBytes]byte(req.Batch)
 	end := s.Clock().Now().Add(publishWithin)
 	for failures := 0; ; failures++ {

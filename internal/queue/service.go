@@ -11,6 +11,7 @@ import (
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/host"
+	"github.com/fanfold/fanfold/internal/inflight"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/peercall"
 	"github.com/fanfold/fanfold/internal/queue/adviser"
@@ -90,6 +91,8 @@ type Service struct {
 	keepsPlace   atomic.Pointer[func(queuewire.Queue) bool]
 	console      atomic.Pointer[func([]byte) ([]byte, error)]
 	groupConfigs atomic.Pointer[groupConfigs]
+
+	publishing inflight.Gates[peercall.Key] // of Publish
 }
 
 // New returns a Service, and registers its calls with the peers and the coordinators. It does not

@@ -508,9 +508,17 @@ func TestExpiredCertificateTakesOnlyAMinorityOutOfService(t *testing.T) {
 			c.pass(sickAfter)
 		}
 		expire(3)
+		if !c.Node(1).Local().Alive(3) {
+			c.t.Error("the node has left its peers, to which it cannot connect again")
+		}
 		if err := c.Node(3).Local().Ready(); err == nil || c.leads(3) > 0 || !namesProblem(c.status(1), c.Node(3), "certificate has expired") {
 			c.t.Errorf("the node leads %d partitions, its readiness is %v, and the problems are %v", c.leads(3), err, c.status(1).Problems)
 		}
+		c.must(c.Node(1).Stop())
+		c.pass(sickAfter)
+		c.wantPublish(2, "jobs")
+		c.must(c.Node(3).Local().Ready())
+		c.heal()
 		expire(2)
 		for _, n := range c.nodes {
 			c.must(n.Local().Ready())
@@ -518,34 +526,42 @@ func TestExpiredCertificateTakesOnlyAMinorityOutOfService(t *testing.T) {
 	})
 }
 
-// A client tries another node if its connection ends before its first real request.
-func TestNodeThatServesNothingClosesConnectionsAtApiVersions(t *testing.T) {
+// ask sends a request to a node, as a client with that software.
+func (c amqpCluster) ask(node int32, software string, req kmsg.Request) (kmsg.Response, error) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Address(node)), kgo.Dialer(c.ClientHost(1).Dialer()), kgo.SoftwareNameAndVersion(software, "2.12.0"))
+	c.must(err)
+	defer client.Close()
+	return client.SeedBrokers()[0].Request(c.t.Context(), req)
+}
+
+// librdkafka tries another node if its connection ends before its first real request.
+func TestNodeThatServesNothingTurnsLibrdkafkaAwayAtOnce(t *testing.T) {
 	withHealthyCluster(t, func(c amqpCluster) {
 		c.isolate(c.Node(3))
 		c.pass(sickAfter)
-		if c.servesKafka(3) {
-			c.t.Error("the node accepts a connection")
+		if _, err := c.ask(3, "librdkafka", kmsg.NewPtrDescribeClusterRequest()); err == nil || !c.servesKafka(3) {
+			c.t.Errorf("librdkafka gets the error %v, and another client is served: %t", err, c.servesKafka(3))
 		}
 	})
 }
 
 func TestLibrdkafkaIsToldOfADeadNodeForLonger(t *testing.T) {
 	withHealthyCluster(t, func(c amqpCluster) {
-		listed := func(software string) int {
-			client, err := kgo.NewClient(kgo.SeedBrokers(c.Address(1)), kgo.Dialer(c.ClientHost(1).Dialer()), kgo.SoftwareNameAndVersion(software, "2.12.0"))
-			c.must(err)
-			defer client.Close()
-			resp, err := client.SeedBrokers()[0].Request(c.t.Context(), kmsg.NewPtrMetadataRequest())
+		jobs := kmsg.MetadataRequestTopic{Topic: new("jobs")}
+		listed := func(software string, topics ...kmsg.MetadataRequestTopic) int {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = topics
+			resp, err := c.ask(1, software, req)
 			c.must(err)
 			return len(resp.(*kmsg.MetadataResponse).Brokers)
 		}
 		c.Node(3).Kill(crashfs.DropAll, false)
 		c.pass(8 * time.Second)
-		if librdkafka, other := listed("librdkafka"), listed("other"); librdkafka != 3 || other != 2 {
-			c.t.Errorf("librdkafka is told of %d nodes, and another client of %d", librdkafka, other)
+		if librdkafka, other := listed("librdkafka", jobs), listed("other", jobs); librdkafka != 3 || other != 2 || listed("librdkafka") != 2 {
+			c.t.Errorf("librdkafka is told of %d nodes, of %d without a topic, and another client of %d", librdkafka, listed("librdkafka"), other)
 		}
 		c.pass(3 * time.Second)
-		if nodes := listed("librdkafka"); nodes != 2 {
+		if nodes := listed("librdkafka", jobs); nodes != 2 {
 			c.t.Errorf("librdkafka is still told of %d nodes", nodes)
 		}
 	})

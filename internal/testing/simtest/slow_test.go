@@ -4,6 +4,7 @@ package simtest
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"net/http"
 	"slices"
@@ -258,6 +259,32 @@ func TestOperatorDemotesANode(t *testing.T) {
 		c.pass(time.Minute)
 		if leader := c.leaderOf("events"); leader != 1 {
 			c.t.Errorf("node %d leads after the demotion has ended", leader)
+		}
+	})
+}
+
+func TestDemotedNodeKeepsAPartitionThatOnlyItCanLead(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.createOn("events", 3, 1, 2)
+		c.Node(3).disk.Slow(300 * time.Millisecond)
+		c.pass(demotesWithin)
+		c.must(c.Node(2).Stop())
+		load := c.startPublishes(1, "events", 500_000)
+		c.pass(10 * time.Second)
+		load.stop()
+		// Node 1 runs without its replica, and node 2 returns far behind.
+		local := c.Node(3).Local()
+		topic := local.Image().Topic("events").ID
+		c.Node(1).disk.Confine("/data/topics/" + hex.EncodeToString(topic[:]))
+		c.Node(1).disk.Fail(1)
+		c.callHTTP(1, http.MethodPost, "/v1/topics/events/messages", "job")
+		c.Net.Limit(c.Node(3).host, c.Node(2).host, 400_000)
+		c.must(c.Node(2).Start())
+		c.pass(15 * time.Second)
+		before := local.Leader(topic, 0)
+		c.pass(20 * time.Second)
+		if now := local.Leader(topic, 0); now.Node != 3 || now.Epoch != before.Epoch || len(c.demoted(1)) != 1 {
+			c.t.Errorf("the leadership was %+v, and is %+v; %v are demoted", before, now, c.demoted(1))
 		}
 	})
 }

@@ -109,6 +109,7 @@ type seat struct {
 
 	void   uint64    // leaders of terms up to this one have resigned, or their process is gone
 	led    uint64    // term in which this replica was last seen to lead; 0: it does not
+	needed bool      // it won that term while its node was demoted, so no other replica could
 	race   *race     // nil: there is a leader, or nothing can be done
 	queued bool      // it waits for its turn to stand
 	stood  time.Time // when it last stood
@@ -312,6 +313,9 @@ func (e *Elector) hurry(s *seat, cause Cause, now time.Time) {
 // the others are told. They would not notice by themselves, because this node is alive.
 func (e *Elector) followLead(s *seat, v View, ok bool) {
 	if ok && v.Leads && v.Term > s.void {
+		if s.led != v.Term {
+			s.needed = slices.Contains(e.Demoted, e.self)
+		}
 		s.led = v.Term
 		return
 	}
@@ -467,7 +471,7 @@ func (e *Elector) yields(v View) bool {
 // Yield gives up the groups that a demoted node leads, unless they need it.
 func (e *Elector) Yield(now time.Time) {
 	for _, s := range e.Seats {
-		if s.led == 0 {
+		if s.led == 0 || s.needed {
 			continue
 		}
 		if v, _ := s.View(); e.yields(v) {

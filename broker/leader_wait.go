@@ -175,7 +175,8 @@ func (s *Server) awaitServing(t *cluster.Topic, partition int32, r Replica) bool
 		select {
 		case <-changed:
 		case <-timer.C:
-			if !s.node.Confirmed(t.ID, partition) || time.Since(began) >= electedHold {
+			isElected := s.node.Leader(t.ID, partition).Node == s.node.NodeID() && s.node.Confirmed(t.ID, partition)
+			if !isElected || time.Since(began) >= electedHold {
 				return false
 			}
 			timer.Reset(servingHold)

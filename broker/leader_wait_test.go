@@ -91,6 +91,18 @@ func TestOffsetsWaitForAnElection(t *testing.T) {
 	})
 }
 
+func TestProduceWaitsLongerForAnElectedLeader(t *testing.T) {
+	inElection(t, func(t *testing.T, node *testNode, c *testClient) {
+		node.elects.Store(false) // it is elected, and does not serve yet
+		time.AfterFunc(4*servingHold, func() { node.elect("t", true) })
+		req := produceRequest("t", 0, -1, testBatch(t, "a"))
+		req.SetVersion(produceLeadersVersion)
+		if p := producedPartition(t, c.receive(req, c.send(req))); p.ErrorCode != 0 {
+			t.Errorf("the response is %v", kerr.ErrorForCode(p.ErrorCode))
+		}
+	})
+}
+
 // A batch that was refused is answered as soon as this node takes others.
 func TestRefusedProduceIsNotHeldByItsLeader(t *testing.T) {
 	inElection(t, func(t *testing.T, node *testNode, c *testClient) {

@@ -169,23 +169,24 @@ func TestHangingHandlerDoesNotKeepItsPartitionsForEver(t *testing.T) {
 	manual, _ := loggingClient(t, []string{b.Addr()}, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	t.Cleanup(func() { must(t, manual.Close()) })
 	must(t, manual.Kafka().ProduceSync(t.Context(), &kgo.Record{Topic: "events"}, &kgo.Record{Topic: "events", Partition: 1}).FirstErr())
-	join := func(handler func()) {
+	join := func(handler func() error) {
 		c, _ := loggingClient(t, []string{b.Addr()}, kgo.HeartbeatInterval(100*time.Millisecond), kgo.RebalanceTimeout(3*time.Second))
 		t.Cleanup(func() { must(t, c.Close()) })
 		work(t, func(ctx context.Context) error {
-			return c.SubscribeInOrder(ctx, "events", func(context.Context, *client.Message) error {
-				handler()
-				return nil
-			}, client.Options{Group: "g", Concurrency: 2})
+			return c.SubscribeInOrder(ctx, "events", func(context.Context, *client.Message) error { return handler() }, client.Options{Group: "g", Concurrency: 2})
 		})
 	}
 	var hanging, handled atomic.Int32
-	join(func() {
+	join(func() error {
 		hanging.Add(1)
 		<-t.Context().Done()
+		return t.Context().Err() // a member that has left could not commit a success
 	})
 	eventually(t, "both handlers hang", func() bool { return hanging.Load() == 2 })
-	join(func() { handled.Add(1) })
+	join(func() error {
+		handled.Add(1)
+		return nil
+	})
 	eventually(t, "the other member handles both partitions", func() bool { return handled.Load() >= 2 })
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -133,6 +134,22 @@ const (
 	awaitedShare = 1 << 10
 )
 
+// A group takes no further records while more than overdueBytes wait for their commit, and the oldest has waited for
+// overdueAfter. Otherwise many producers could build a backlog in which each request times out and is stored again.
+const (
+	overdueBytes = 4 << 20
+	overdueAfter = 5 * time.Second
+)
+
+// isOverdue reports whether the group has such a backlog. The caller holds g.mu.
+func (g *Group) isOverdue() bool {
+	if g.mu.awaitedBytes <= overdueBytes || g.cfg.Urgent {
+		return false
+	}
+	oldest, found := g.mu.awaited[g.appliedIndex.Load()+1]
+	return found && time.Since(oldest.stored) >= overdueAfter
+}
+
 // behind returns an error if the group takes no records for now. The caller holds g.mu.
 func (g *Group) behind() error {
 	// No other replica would tell a node without current metadata that the topic was deleted.
@@ -140,7 +157,7 @@ func (g *Group) behind() error {
 		return protocol.Errorf(kerr.KafkaStorageError, "the node of the partition's only replica cannot write its metadata store")
 	}
 	n := len(g.mu.awaited)
-	if n < awaitedShare || g.node.awaited.Load() < mostAwaited {
+	if (n < awaitedShare || g.node.awaited.Load() < mostAwaited) && !g.isOverdue() {
 		return nil
 	}
 	return protocol.Errorf(kerr.NotEnoughReplicas, "%d batches wait until a majority of the replicas has them", n)
@@ -150,18 +167,21 @@ func (g *Group) behind() error {
 type awaitedRequest struct {
 	term    uint64 // of the entry
 	request any
+	bytes   int
+	stored  time.Time
 }
 
 // await remembers the request of an entry that is stored but not committed. It returns false if the
 // leadership ended during the write.
-func (g *Group) await(index, term uint64, request any) bool {
+func (g *Group) await(index, term uint64, bytes int, request any) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.term != term {
 		return false
 	}
 	before := len(g.mu.awaited)
-	g.mu.awaited[index] = awaitedRequest{term, request}
+	g.mu.awaitedBytes += bytes - g.mu.awaited[index].bytes
+	g.mu.awaited[index] = awaitedRequest{term, request, bytes, time.Now()}
 	g.node.awaited.Add(int64(len(g.mu.awaited) - before))
 	return true
 }
@@ -174,6 +194,7 @@ func (g *Group) takeAwaited(index, term uint64) any {
 	a, ok := g.mu.awaited[index]
 	if ok {
 		delete(g.mu.awaited, index)
+		g.mu.awaitedBytes -= a.bytes
 		g.node.awaited.Add(-1)
 	}
 	g.mu.Unlock()
@@ -190,6 +211,7 @@ func (g *Group) dropAwaited(err error) {
 	g.mu.Lock()
 	lost := g.mu.awaited
 	g.mu.awaited = map[uint64]awaitedRequest{}
+	g.mu.awaitedBytes = 0
 	g.node.awaited.Add(-int64(len(lost)))
 	g.mu.Unlock()
 	for _, a := range lost {

@@ -137,34 +137,35 @@ type Group struct {
 	// mu is taken after the machine's own mutex, never before.
 	mu struct {
 		sync.Mutex
-		raft        *raft.Raft
-		log         *log.Log
-		store       *store
-		transport   *transport
-		term        uint64    // led by this replica; 0: not the leader
-		ledSince    time.Time // when this replica learned that
-		leader      leadership
-		laggards    map[int32]*laggard // by node
-		stuck       map[string]stuckAt // by server id
-		servers     []raft.Server      // of the newest configuration in the log
-		committed   bool               // that configuration is committed
-		target      []string           // server ids of the wanted replicas; empty: keep the ones that there are
-		preferred   []int32            // their nodes
-		moving      bool               // servers and target differ, and this replica has a turn
-		queued      bool               // the group is in the queue of moveTurns
-		hasTurn     bool               // moveTurns lets it change its replicas
-		changing    bool               // a change of the configuration is on its way
-		holding     bool               // leadership is being handed over, so nothing goes to raft
-		progress    map[raft.ServerID]*progress
-		installFrom int32     // node to fetch segments from
-		putOffUntil time.Time // there was no room for segments: fetch them again after this time
-		fetched     Progress
-		queue       queue
-		awaited     map[uint64]awaitedRequest
-		settles     []*settleRequest
-		failure     error
-		flushTime   *time.Timer // nil: no flush is due
-		commitDue   *time.Timer // waiting proposals go to raft after the next commit, or at this time; nil: they do not wait
+		raft         *raft.Raft
+		log          *log.Log
+		store        *store
+		transport    *transport
+		term         uint64    // led by this replica; 0: not the leader
+		ledSince     time.Time // when this replica learned that
+		leader       leadership
+		laggards     map[int32]*laggard // by node
+		stuck        map[string]stuckAt // by server id
+		servers      []raft.Server      // of the newest configuration in the log
+		committed    bool               // that configuration is committed
+		target       []string           // server ids of the wanted replicas; empty: keep the ones that there are
+		preferred    []int32            // their nodes
+		moving       bool               // servers and target differ, and this replica has a turn
+		queued       bool               // the group is in the queue of moveTurns
+		hasTurn      bool               // moveTurns lets it change its replicas
+		changing     bool               // a change of the configuration is on its way
+		holding      bool               // leadership is being handed over, so nothing goes to raft
+		progress     map[raft.ServerID]*progress
+		installFrom  int32     // node to fetch segments from
+		putOffUntil  time.Time // there was no room for segments: fetch them again after this time
+		fetched      Progress
+		queue        queue
+		awaited      map[uint64]awaitedRequest
+		awaitedBytes int // of their entries
+		settles      []*settleRequest
+		failure      error
+		flushTime    *time.Timer // nil: no flush is due
+		commitDue    *time.Timer // waiting proposals go to raft after the next commit, or at this time; nil: they do not wait
 	}
 }
 

@@ -154,6 +154,7 @@ func (g *Group) startRaft(l *log.Log) error {
 	g.mu.failure, g.mu.term = nil, 0
 	g.node.awaited.Add(-int64(len(g.mu.awaited)))
 	g.mu.awaited = map[uint64]awaitedRequest{}
+	g.mu.awaitedBytes = 0
 	g.mu.queue.taken = g.mu.queue.nextSeq
 	g.mu.servers, g.mu.committed = nil, false
 	g.mu.changing, g.mu.holding = false, false

@@ -436,7 +436,7 @@ func (s *store) stored(entries []log.Entry, tokens []*proposal, before uint64, o
 		}
 		if short {
 			g.apply(info, request)
-		} else if request != nil && !g.await(e.Index, e.Term, request) {
+		} else if request != nil && !g.await(e.Index, e.Term, len(e.Data), request) {
 			g.cfg.Machine.Dropped(request, ErrNotLeader)
 		}
 	}

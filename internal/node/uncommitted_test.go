@@ -81,6 +81,14 @@ func TestClusterPartitionThatCannotCommit(t *testing.T) {
 		if err := c.client(plain).ProduceSync(soon, &kgo.Record{Topic: "alone", Value: make([]byte, large)}).FirstErr(); err != nil {
 			t.Errorf("another partition takes nothing: %v", err)
 		}
+		// Once the backlog is old, the partition refuses more instead of letting it time out too.
+		wait.For(ctx, 5*time.Second)
+		before := replica.EndOffset()
+		late := c.client(kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
+		err = late.ProduceSync(ctx, &kgo.Record{Topic: "pair", Value: []byte("late")}).FirstErr()
+		if !errors.Is(err, kerr.NotEnoughReplicas) || replica.EndOffset() != before {
+			t.Errorf("a late record gets the error %v, and the log has grown by %d", err, replica.EndOffset()-before)
+		}
 		if n := len(done); n > 0 {
 			t.Errorf("%d records are answered that are on one disk", n)
 		}

@@ -342,15 +342,15 @@ func TestLibraryCancelsOneRunningJob(t *testing.T) {
 }
 
 func TestCancelledJobDoesNotFailItsBatch(t *testing.T) {
-	cancelInBatch(t, "b 1: 1", client.AllFailed)
+	cancelInBatch(t, client.AllFailed)
 }
 
 func TestCancelledJobDoesNotAcknowledgeItsBatch(t *testing.T) {
-	cancelInBatch(t, "b 2: 1", func([]*client.Message, error) client.Failed { return nil })
+	cancelInBatch(t, func([]*client.Message, error) client.Failed { return nil })
 }
 
 // cancelInBatch cancels one of two jobs, lets their handler return result, and expects the other job again.
-func cancelInBatch(t *testing.T, redelivery string, result func([]*client.Message, error) client.Failed) {
+func cancelInBatch(t *testing.T, result func([]*client.Message, error) client.Failed) {
 	t.Helper()
 	withAPI(t, 1, `{"partitions":1,"max_deliveries":1}`, func(s *apiRig) {
 		w := s.worker()
@@ -367,7 +367,7 @@ func cancelInBatch(t *testing.T, redelivery string, result func([]*client.Messag
 		})()
 		w.want(10*time.Second, "a 1: 2")
 		s.want(1, "POST /v1/jobs/q:0:0/cancel?running=true", "", http.StatusOK)
-		w.want(15*time.Second, redelivery)
+		w.want(15*time.Second, "b 2: 1") // although the queue allows only one attempt
 	})
 }
 

@@ -66,7 +66,7 @@ func TestStepsOfTheClock(t *testing.T) {
 		r.wantJobs("hourly", 1)
 		step(-time.Hour)
 		r.wantState("hourly", "failing", "the clock was set back")
-		if n := r.Gauge("fanfold_findings"); n != 1 {
+		if n := r.Gauge("fanfold_findings", "schedule"); n != 1 { // its queue may have a note, because it has no worker
 			r.T.Errorf("the nodes report %v findings for one failing schedule", n)
 		}
 		step(time.Hour)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -183,14 +184,20 @@ func (r *Rig) Await(what string, done func() bool) {
 	}
 }
 
-// Gauge returns the sum of a metric over all nodes.
-func (r *Rig) Gauge(name string) (sum float64) {
+// Gauge returns the sum of a metric over all nodes, and over the series that have all the given label values.
+func (r *Rig) Gauge(name string, labelValues ...string) (sum float64) {
 	for id := range r.Nodes {
 		families, err := r.Node(id + 1).Metrics().Gather()
 		r.Must(err)
 		for _, f := range families {
 			for _, m := range f.GetMetric() {
-				if f.GetName() == name {
+				matches := 0
+				for _, label := range m.GetLabel() {
+					if slices.Contains(labelValues, label.GetValue()) {
+						matches++
+					}
+				}
+				if f.GetName() == name && matches == len(labelValues) {
 					sum += m.GetGauge().GetValue() + m.GetCounter().GetValue()
 				}
 			}

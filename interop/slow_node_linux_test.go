@@ -65,8 +65,8 @@ var slowFaults = []struct {
 	}},
 }
 
-// TestSlowNode gives one of three nodes a lasting fault, under the load of all kinds of clients. It prints the table in
-// docs/operation/reliability.md.
+// TestSlowNode gives one of three nodes a lasting fault, under the load of all kinds of clients. It logs when the
+// node stopped leading, and each client's longest pause.
 func TestSlowNode(t *testing.T) {
 	if _, err := exec.LookPath("strace"); err != nil {
 		t.Skip("strace is not installed; it delays a node's syncs")

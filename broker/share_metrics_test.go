@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/queue/share"
 )
 
 func TestShareMetrics(t *testing.T) {
@@ -56,6 +58,35 @@ func TestShareMetrics(t *testing.T) {
 	}
 	if seen != 2 {
 		t.Errorf("%d of 2 metrics are there", seen)
+	}
+}
+
+// During an outage, zeros would look like an empty queue.
+func TestFormerLeaderReportsNoBacklog(t *testing.T) {
+	for _, limit := range []string{"0", "1"} {
+		node := newTestNode(t)
+		node.static["share.coordinator.state.topic.num.partitions"] = "1"
+		node.static["metrics.detail.limit"] = limit
+		topic := node.topic("jobs", 1, nil)
+		reg := prometheus.NewRegistry()
+		s := testServer(t, node, Config{Registerer: reg})
+		beginEarliest(t, s)
+		wantCode(t, "produce", producedPartition(t, dial(t, s).ask(produceRequest("jobs", 0, -1, testBatch(t, "a", "b")))).ErrorCode, nil)
+		(&sharer{testClient: dial(t, s), topic: topic.ID, member: "a"}).fetchSome(1)
+
+		node.replica("jobs", 0).setEpoch(1, false)
+		s.queues.Hub.Reset(share.Key{Group: "workers", Topic: topic.ID})
+		all, err := reg.Gather()
+		must(t, err)
+		reported := map[string]bool{}
+		for _, f := range all {
+			reported[strings.TrimPrefix(f.GetName(), "fanfold_share_")] = true
+		}
+		for name, want := range map[string]bool{"records": false, "retrying_records": false, "oldest_seconds": false, "deliveries_total": true} {
+			if reported[name] != want {
+				t.Errorf("limit %s: %s is reported: %v, want %v", limit, name, reported[name], want)
+			}
+		}
 	}
 }
 

@@ -70,7 +70,9 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 	all, gone := m.srv.Hub.Stats(each)
 	if !each || len(all) > most {
 		sum := sharehub.Stats{Counters: gone}
+		measured := false
 		for _, s := range all {
+			measured = measured || len(s.Partitions) > 0
 			sum.Ready += s.Ready
 			sum.Locked += s.Locked
 			sum.Delayed += s.Delayed
@@ -85,7 +87,10 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 		if sum.SparedBytes > 0 {
 			ch <- prometheus.MustNewConstMetric(m.spared, prometheus.GaugeValue, float64(sum.SparedBytes), "", "", "")
 		}
-		m.collect(ch, "", "", &sum)
+		if measured {
+			m.collectGauges(ch, "", "", &sum)
+		}
+		m.collectCounters(ch, "", "", &sum)
 		return
 	}
 	image := m.srv.node.Image()
@@ -94,11 +99,17 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 		if t == nil {
 			continue // the topic is deleted
 		}
-		m.collect(ch, host.MetricLabel(q.Group), t.Name, s)
+		group := host.MetricLabel(q.Group)
+		if len(s.Partitions) > 0 {
+			m.collectGauges(ch, group, t.Name, s)
+		}
+		m.collectCounters(ch, group, t.Name, s)
 	}
 }
 
-func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats) {
+// collectGauges sends the backlog. A node that has measured no partition must not call it, because during an outage
+// its zeros would look like an empty queue.
+func (m *shareMetrics) collectGauges(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats) {
 	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
 		ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
 	}
@@ -114,13 +125,17 @@ func (m *shareMetrics) collect(ch chan<- prometheus.Metric, group, topic string,
 		ch <- prometheus.MustNewConstMetric(m.spared, prometheus.GaugeValue, float64(job.Bytes), group, topic, partition)
 		ch <- prometheus.MustNewConstMetric(m.sparedFrom, prometheus.GaugeValue, float64(job.Offset), group, topic, partition)
 	}
+	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(m.srv.host.Now()).Seconds(), group, topic)
+}
+
+// collectCounters sends the totals, which a node keeps after it has lost the leadership.
+func (m *shareMetrics) collectCounters(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats) {
 	if s.Replaced > 0 {
 		ch <- prometheus.MustNewConstMetric(m.replaced, prometheus.CounterValue, float64(s.Replaced), group, topic)
 	}
 	if s.Duplicates > 0 {
 		ch <- prometheus.MustNewConstMetric(m.duplicates, prometheus.CounterValue, float64(s.Duplicates), group, topic)
 	}
-	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, s.Age(m.srv.host.Now()).Seconds(), group, topic)
 	ch <- prometheus.MustNewConstMetric(m.delivered, prometheus.CounterValue, float64(s.Delivered), group, topic)
 	for how, n := range map[string]int64{
 		"accepted": s.Accepted, "released": s.Released, "rejected": s.Rejected, "timed out": s.TimedOut, "member left": s.Left,

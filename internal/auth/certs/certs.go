@@ -8,6 +8,7 @@
 package certs
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -89,8 +90,26 @@ func (s *Server) Require(check func(*x509.Certificate) error) error {
 	return check(s.current.Load().Certificates[0].Leaf)
 }
 
-// Expires returns when the server's certificate expires.
-func (s *Server) Expires() time.Time { return s.Config().Certificates[0].Leaf.NotAfter }
+// Expires returns when the server's certificate expires, or an issuer in its chain if that is earlier.
+func (s *Server) Expires() time.Time { return firstToExpire(s.Config().Certificates[0]).NotAfter }
+
+// firstToExpire returns the certificate that ends the validity of a chain from Pair. It ignores unrelated
+// certificates at the end of the chain, as clients do.
+func firstToExpire(pair tls.Certificate) *x509.Certificate {
+	first := pair.Leaf
+	issuer := pair.Leaf.RawIssuer
+	for _, der := range pair.Certificate[1:] {
+		c, err := x509.ParseCertificate(der)
+		if err != nil || !bytes.Equal(c.RawSubject, issuer) {
+			break
+		}
+		if c.NotAfter.Before(first.NotAfter) {
+			first = c
+		}
+		issuer = c.RawIssuer
+	}
+	return first
+}
 
 // Register adds a metric that says when the certificate of a listener expires.
 func (s *Server) Register(listener string, to prometheus.Registerer) {
@@ -103,7 +122,7 @@ func (s *Server) Register(listener string, to prometheus.Registerer) {
 // FindingSource reports a listener whose certificate is about to expire, or whose files have become unusable.
 func (s *Server) FindingSource(listener string) finding.Source {
 	return finding.Source{Name: finding.Certificate, Check: func() []finding.Finding {
-		findings := expiryFindings(listener, s.Expires()) // this also notices new files
+		findings := expiryFindings(listener, s.Config().Certificates[0]) // this also notices new files
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.mu.failure == "" {
@@ -124,8 +143,9 @@ const (
 	riskWithin = 24 * time.Hour
 )
 
-func expiryFindings(listener string, expires time.Time) []finding.Finding {
-	left := time.Until(expires)
+func expiryFindings(listener string, pair tls.Certificate) []finding.Finding {
+	first := firstToExpire(pair)
+	left := time.Until(first.NotAfter)
 	if left > noteWithin {
 		return nil
 	}
@@ -138,9 +158,13 @@ func expiryFindings(listener string, expires time.Time) []finding.Finding {
 		severity = finding.Problem // this takes the node out of service, if the others have valid certificates
 		verb = "has expired"
 	}
+	which := "the certificate"
+	if first != pair.Leaf {
+		which = fmt.Sprintf("the CA certificate %q in the chain", first.Subject)
+	}
 	return []finding.Finding{{
 		Severity: severity, Name: listener,
-		What: fmt.Sprintf("the certificate of its %s listener %s at %s UTC, and new connections fail from then on", listener, verb, expires.UTC().Format(time.DateTime)),
+		What: fmt.Sprintf("%s of its %s listener %s at %s UTC, and new connections fail from then on", which, listener, verb, first.NotAfter.UTC().Format(time.DateTime)),
 		Fix:  "replace the certificate's file; the node reads it again without a restart",
 	}}
 }
@@ -187,7 +211,7 @@ func (s *Server) refresh() {
 	}
 	s.mu.seen, s.mu.failure = state, ""
 	s.current.Store(config)
-	s.log.Warn("certificates were read again", "expires", config.Certificates[0].Leaf.NotAfter.Format(time.DateOnly))
+	s.log.Warn("certificates were read again", "expires", firstToExpire(config.Certificates[0]).NotAfter.Format(time.DateOnly))
 }
 
 // state returns a fingerprint of the files, which changes when one of them changes. Symbolic links
@@ -215,8 +239,8 @@ func (s *Server) read() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if time.Now().After(pair.Leaf.NotAfter) {
-		s.log.Warn("the certificate has expired, and clients will refuse it", "expired", pair.Leaf.NotAfter.Format(time.DateTime))
+	if first := firstToExpire(pair); time.Now().After(first.NotAfter) {
+		s.log.Warn("the certificate has expired, and clients will refuse it", "expired", first.NotAfter.Format(time.DateTime), "subject", first.Subject.String())
 	}
 	config := s.base.Clone()
 	config.Certificates = []tls.Certificate{pair}

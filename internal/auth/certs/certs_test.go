@@ -156,6 +156,30 @@ func TestExpiryIsANoteAndThenARisk(t *testing.T) {
 	}
 }
 
+func TestExpiryIsTheEarliestOfTheChain(t *testing.T) {
+	ca := certtest.NewAuthority(t) // it expires in a day
+	read := func(file string) string {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(data)
+	}
+	leaf := read(ca.Issue(t, pkix.Name{CommonName: "for 20 days"}))
+	ca.Lifetime = time.Hour
+	unrelated, _, _ := strings.Cut(read(ca.Issue(t, pkix.Name{CommonName: "unrelated"})), "-----BEGIN PRIVATE KEY")
+	s, err := Load(Source{CertificatesPEM: leaf + unrelated + read(ca.File)}, &tls.Config{}, quiet())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left := time.Until(s.Expires()).Round(time.Hour); left != 24*time.Hour {
+		t.Errorf("the chain expires in %v, want a day", left)
+	}
+	if found := s.FindingSource("SSL").Check(); len(found) != 1 || !strings.Contains(found[0].What, `CA certificate "CN=test authority"`) {
+		t.Errorf("the findings are %+v", found)
+	}
+}
+
 // A certificate that ends within 30 days is reported at once.
 func TestWatchReportsTheEnd(t *testing.T) {
 	said := make(lines, 1)

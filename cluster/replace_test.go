@@ -32,7 +32,7 @@ func TestReplacedNodeHoldsNoOldIncarnation(t *testing.T) {
 	c.reassign(cancelled, 0, 1, 2, 3)
 	c.reassign(cancelled, 0, 1, 2, 4)
 	wantError(t, c.apply(empty).Err, kerr.DuplicateBrokerRegistration,
-		"if this is a new node, give it an unused id with --node-id; if it is node 3, check --data-dir and that its disk is mounted; "+
+		"if this is a new node, start it with an unused --node-id and an empty data directory; if it is node 3, check --data-dir and that its disk is mounted; "+
 			"only if the data of node 3 is lost for good, run: fanfold cluster replace 3")
 
 	c.must(replace)

@@ -62,7 +62,7 @@ func (c *RegisterNode) check(i *Image) error {
 	}
 	if known := i.Node(n.ID); known != nil && known.Directory != n.Directory && !i.isRemoved(known.Directory) {
 		return protocol.Errorf(kerr.DuplicateBrokerRegistration,
-			"node id %d belongs to another data directory: if this is a new node, give it an unused id with --node-id; "+
+			"node id %d belongs to another data directory: if this is a new node, start it with an unused --node-id and an empty data directory; "+
 				"if it is node %[1]d, check --data-dir and that its disk is mounted; "+
 				"only if the data of node %[1]d is lost for good, run: fanfold cluster replace %[1]d --execute", n.ID)
 	}

@@ -203,7 +203,7 @@ func names(c *x509.Certificate, id int32, address string) error {
 		return nil
 	}
 	if len(ids) > 0 {
-		return fmt.Errorf("the certificate is that of node %s, and not of node %d: give each node its own", strings.Join(ids, ", "), id)
+		return fmt.Errorf("the certificate is that of node %s, and not of node %d: give each node its own, or correct its --node-id", strings.Join(ids, ", "), id)
 	}
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

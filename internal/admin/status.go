@@ -56,6 +56,9 @@ func (s *Status) judgeNodes(v *Cluster) {
 	for _, n := range v.nodes {
 		if !n.Up && n.Outage == "" { // an outage is among the node's findings
 			fix := fmt.Sprintf("if its disk is lost: fanfold cluster replace %d --execute; if it never comes back: fanfold cluster decommission %[1]d --execute", n.ID)
+			if n.hangs { // it is running, so its data is probably intact
+				fix = "if it does not recover, stop it and run fanfold cluster status again"
+			}
 			if _, stuck := v.judgeMetadata(); stuck || len(s.Offline) > 0 {
 				lost := stuck && v.mayLackVoters() || slices.ContainsFunc(s.Offline, func(u UnhealthyPartition) bool { return v.lacksMajority(u.Replicas) })
 				fix = v.lossAdvice(lost, "if it never comes back: fanfold cluster recover")
@@ -65,7 +68,7 @@ func (s *Status) judgeNodes(v *Cluster) {
 			}
 			start := "start it again; "
 			if n.hangs {
-				start = "its port accepts connections, so it is frozen, or is starting and cannot reach the other nodes: check its log, and the firewalls between the peer addresses; "
+				start = "its port accepts connections, so it is frozen, or is starting and cannot reach the other nodes: check its log, whether its certificate has expired, and the firewalls between the peer addresses; "
 			}
 			s.problem(start+fix,
 				"node %d (%s) is down; it holds %s", n.ID, cmp.Or(n.Address, "of unknown address"), units.Plural(int64(n.Replicas), "replica"))

@@ -3,6 +3,8 @@ package admin
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
+	"errors"
 	"net"
 	"slices"
 	"sync"
@@ -90,9 +92,15 @@ func isFrom(resp *kmsg.DescribeClusterResponse, clusterID string, node int32) bo
 	return resp != nil && resp.ClusterID == clusterID && slices.ContainsFunc(resp.Brokers, hearsNode)
 }
 
+// signsOfLife is what shows that a node is running, although it does not respond.
+type signsOfLife struct {
+	hangs   bool // its port accepts connections, but is silent
+	expired bool // it presents an expired certificate
+}
+
 // describeAt sends a request over a connection of its own, because franz-go connects only to the nodes in its last
-// Metadata response. It returns nil after any failure. hangs reports that the port accepts connections, but is silent.
-func (c *Client) describeAt(ctx context.Context, address string, req *kmsg.DescribeClusterRequest) (_ *kmsg.DescribeClusterResponse, hangs bool) {
+// Metadata response. It returns nil after any failure, with what the connection has revealed.
+func (c *Client) describeAt(ctx context.Context, address string, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, signsOfLife) {
 	ctx, cancel := context.WithTimeout(ctx, c.directTime())
 	defer cancel()
 	var accepted atomic.Bool
@@ -111,14 +119,14 @@ func (c *Client) describeAt(ctx context.Context, address string, req *kmsg.Descr
 	}
 	direct, err := kgo.NewClient(append(c.options.clientOptions(), kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.DisableClientMetrics())...)
 	if err != nil {
-		return nil, false
+		return nil, signsOfLife{}
 	}
 	defer direct.Close()
 	resp, err := req.RequestWith(ctx, direct.SeedBrokers()[0])
 	if err != nil || resp.ErrorCode != 0 {
-		return nil, accepted.Load() && ended(ctx)
+		return nil, signsOfLife{hangs: accepted.Load() && ended(ctx), expired: isExpired(err)}
 	}
-	return resp, false
+	return resp, signsOfLife{}
 }
 
 // gatherOutages asks the nodes that the cluster does not hear whether they are running, and what is wrong with them.
@@ -126,8 +134,15 @@ func (v *Cluster) gatherOutages(ctx context.Context, c *Client) {
 	v.eachOf(func(n *Node) bool { return !n.Up && n.Address != "" && !v.inProcess }, func(n *Node) {
 		req := describeAllRequest()
 		findingwire.Ask(&req.UnknownTags)
-		resp, hangs := c.describeAt(ctx, n.Address, req)
-		n.hangs = hangs
+		resp, signs := c.describeAt(ctx, n.Address, req)
+		n.hangs = signs.hangs
+		if signs.expired {
+			n.Outage = expiredText
+			n.reported = []finding.Finding{{
+				Severity: finding.Problem, Source: finding.Service, Node: &n.ID, What: "it is out of service, because " + expiredText,
+				Fix: "replace the certificate's files, which the node reloads by itself; if fanfold cluster init-tls made them, run it again with --renew",
+			}}
+		}
 		if !isFrom(resp, v.clusterID, n.ID) {
 			return
 		}
@@ -140,6 +155,15 @@ func (v *Cluster) gatherOutages(ctx context.Context, c *Client) {
 
 // unheardText is the cause of an outage that no node has explained.
 const unheardText = "the other nodes cannot reach it"
+
+// expiredText is the cause of an outage that a node cannot report, because clients refuse its certificate.
+const expiredText = "its certificate has expired"
+
+// isExpired reports whether a connection has failed on the dates of the server's certificate.
+func isExpired(err error) bool {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.Expired
+}
 
 // outOfService returns the nodes that are running, but take no part in the cluster.
 func (v *Cluster) outOfService() (ids []int32) {

@@ -44,7 +44,7 @@ func leavesItsCluster(node parser.Node) string {
 			return "selects all jobs"
 		}
 	case *parser.AggregateExpr:
-		for _, label := range []string{"job", "namespace"} {
+		for _, label := range []string{"job", "cluster", "namespace"} {
 			if slices.Contains(n.Grouping, label) == n.Without {
 				return "loses the label " + label
 			}

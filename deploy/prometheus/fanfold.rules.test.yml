@@ -174,6 +174,34 @@ tests:
         eval_time: 45m # the pods are gone
         exp_samples: [{labels: "{}", value: 1}]
 
+  - name: a healthy cluster does not hide the outage of another
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_node_ready{job="fanfold", cluster="production", instance="a"}', values: "0x10"}
+      - {series: 'fanfold_partitions_without_leader{job="fanfold", cluster="production", instance="a"}', values: "3x10"}
+      - {series: 'fanfold_node_ready{job="fanfold", cluster="standby", instance="b"}', values: "1x10"}
+      - {series: 'fanfold_partitions_without_leader{job="fanfold", cluster="standby", instance="b"}', values: "0x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="FanfoldClusterDown", cluster="production"}', value: 1}
+          - {labels: '{alertname="FanfoldPartitionsWithoutLeader", cluster="production"}', value: 1}
+
+  - name: one queue is catching up, and another is falling behind
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_group_state{job="fanfold", instance="a", group="fast", type="share", state="growing"}', values: "1x20"}
+      - {series: 'fanfold_group_arriving_per_second{job="fanfold", instance="a", group="fast", type="share"}', values: "1x20"}
+      - {series: 'fanfold_group_processed_per_second{job="fanfold", instance="a", group="fast", type="share"}', values: "5x20"}
+      - {series: 'fanfold_group_state{job="fanfold", instance="a", group="slow", type="share", state="growing"}', values: "1x20"}
+      - {series: 'fanfold_group_arriving_per_second{job="fanfold", instance="a", group="slow", type="share"}', values: "5x20"}
+      - {series: 'fanfold_group_processed_per_second{job="fanfold", instance="a", group="slow", type="share"}', values: "1x20"}
+    promql_expr_test:
+      - expr: 'count by (alertname, group) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="FanfoldTooFewConsumers", group="slow"}', value: 1}]
+
   - name: everything goes wrong
     interval: 1m
     input_series:

@@ -1,6 +1,6 @@
 # Alerts for a cluster of Fanfold. Severity "page" is for what cannot be written or read,
-# or may be lost; "ticket" for what can wait for the morning. Each alert keeps the labels job and
-# namespace, because Alertmanager routes by them.
+# or may be lost; "ticket" for what can wait for the morning. Each alert keeps the labels job, cluster
+# and namespace, because Alertmanager routes by them. Clusters that share a Prometheus must differ in one of the last two.
 groups:
   - name: fanfold
     rules:
@@ -64,21 +64,21 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} is not responding"
-          description: "Restart it, or check its log. Stop no other node until it is back."
+          summary: "{{ $labels.instance }} is down, or Prometheus cannot scrape it"
+          description: "Read the error on Prometheus's Targets page first. If the node is down, check its log and restart it. Stop no other node until it is back."
 
       # A node that is down, or runs release 0.8, has only the series up. A pod that has vanished counts as down for a day.
       - alert: FanfoldClusterDown
-        expr: max by (job, namespace) (fanfold_node_ready{job="fanfold"} or up{job="fanfold"} or 0 * max_over_time(up{job="fanfold"}[1d])) == 0
+        expr: max by (job, cluster, namespace) (fanfold_node_ready{job="fanfold"} or up{job="fanfold"} or 0 * max_over_time(up{job="fanfold"}[1d])) == 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "No node serves clients"
-          description: "Start a majority of the nodes, and check that they reach each other. A running node's /readyz shows what it waits for."
+          summary: "No node serves clients, or Prometheus cannot scrape any node that does"
+          description: "Check Prometheus's Targets page for a wrong password or an expired certificate. Otherwise start a majority of the nodes, and check that they reach each other. A running node's /readyz shows what it waits for."
 
       # A node that is cut off hears no leader, so all nodes must agree.
       - alert: FanfoldPartitionsWithoutLeader
-        expr: min by (job, namespace) (fanfold_partitions_without_leader{job="fanfold"}) > 0
+        expr: min by (job, cluster, namespace) (fanfold_partitions_without_leader{job="fanfold"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
@@ -86,7 +86,7 @@ groups:
           description: "fanfold cluster status lists the partitions and the remedy."
 
       - alert: FanfoldPartitionsRefuseWrites
-        expr: sum by (job, namespace) (fanfold_partitions_under_min_insync{job="fanfold"}) > 0
+        expr: sum by (job, cluster, namespace) (fanfold_partitions_under_min_insync{job="fanfold"}) > 0
         for: 2m
         labels: {severity: page}
         annotations:
@@ -102,7 +102,7 @@ groups:
           description: "Its disk is full or fails; the node's log has the error of each."
 
       - alert: FanfoldPartitionsUnderReplicated
-        expr: sum by (job, namespace) (fanfold_partitions_under_replicated{job="fanfold"}) > 0
+        expr: sum by (job, cluster, namespace) (fanfold_partitions_under_replicated{job="fanfold"}) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -111,7 +111,7 @@ groups:
 
       # Too few nodes or racks are left out, because no command mends them.
       - alert: FanfoldClusterAtRisk
-        expr: max by (job, namespace, kind) (fanfold_cluster_risks{job="fanfold", kind=~"few_replicas|one_rack|missing_rack|min_insync_replicas"}) > 0
+        expr: max by (job, cluster, namespace, kind) (fanfold_cluster_risks{job="fanfold", kind=~"few_replicas|one_rack|missing_rack|min_insync_replicas"}) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
@@ -142,7 +142,7 @@ groups:
           description: "fanfold cluster status shows the cause and the remedy. Stop no other node until it is fixed."
 
       - alert: FanfoldDiskSlow
-        expr: histogram_quantile(0.99, sum by (job, namespace, instance, le) (rate(fanfold_log_sync_seconds_bucket{job="fanfold"}[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (job, cluster, namespace, instance, le) (rate(fanfold_log_sync_seconds_bucket{job="fanfold"}[5m]))) > 0.5
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -158,7 +158,7 @@ groups:
           description: "Compacted topics grow. The node's log shows why a compaction failed."
 
       - alert: FanfoldNodeSlow
-        expr: max by (job, namespace) (fanfold_node_slack_seconds{job="fanfold"}) >= 3
+        expr: max by (job, cluster, namespace) (fanfold_node_slack_seconds{job="fanfold"}) >= 3
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -166,7 +166,7 @@ groups:
           description: "It has too little CPU, or a bad network: fanfold cluster status shows which node."
 
       - alert: FanfoldNodesSuspectEachOther
-        expr: sum by (job, namespace) (increase(fanfold_node_suspicions_total{job="fanfold"}[15m])) > 20
+        expr: sum by (job, cluster, namespace) (increase(fanfold_node_suspicions_total{job="fanfold"}[15m])) > 20
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -201,10 +201,10 @@ groups:
       # those of old events. So the alert is off while the group has read all that its partitions had 15 minutes ago.
       - alert: FanfoldGroupBehind
         expr: |
-          max by (job, namespace, consumergroup, topic) (
-            max by (job, namespace, consumergroup, topic, partition) (fanfold_consumergroup_lag_seconds{job="fanfold"}) > 900
-            unless max by (job, namespace, consumergroup, topic, partition) (kafka_consumergroup_current_offset{job="fanfold"})
-              >= max by (job, namespace, consumergroup, topic, partition) (
+          max by (job, cluster, namespace, consumergroup, topic) (
+            max by (job, cluster, namespace, consumergroup, topic, partition) (fanfold_consumergroup_lag_seconds{job="fanfold"}) > 900
+            unless max by (job, cluster, namespace, consumergroup, topic, partition) (kafka_consumergroup_current_offset{job="fanfold"})
+              >= max by (job, cluster, namespace, consumergroup, topic, partition) (
                 kafka_consumergroup_current_offset{job="fanfold"} offset 15m + kafka_consumergroup_lag{job="fanfold"} offset 15m
               )
           )
@@ -215,7 +215,7 @@ groups:
           description: "fanfold group describe lists the partitions and their consumers."
 
       - alert: FanfoldWorkWithoutRight
-        expr: max by (job, namespace, kind) (fanfold_work_without_right{job="fanfold"}) > 0
+        expr: max by (job, cluster, namespace, kind) (fanfold_work_without_right{job="fanfold"}) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -223,7 +223,7 @@ groups:
           description: "The nodes' logs identify the work. fanfold queue describe and fanfold schedule describe show how to take it over."
 
       - alert: FanfoldPushEndpointDown
-        expr: max by (job, namespace, topic, group) (fanfold_push_endpoint_down_seconds{job="fanfold"}) > 300
+        expr: max by (job, cluster, namespace, topic, group) (fanfold_push_endpoint_down_seconds{job="fanfold"}) > 300
         labels: {severity: ticket}
         annotations:
           summary: "All requests to the endpoint of queue {{ $labels.topic }} have failed for {{ $value | humanizeDuration }}"
@@ -245,7 +245,7 @@ groups:
           description: "Check the system clocks now. After a jump forward, deletions resume within 10 minutes. fanfold cluster status has the details."
 
       - alert: FanfoldUpgradeNotFinalized
-        expr: max by (job, namespace) (fanfold_cluster_finalization_pending{job="fanfold"}) > 0
+        expr: max by (job, cluster, namespace) (fanfold_cluster_finalization_pending{job="fanfold"}) > 0
         for: 7d
         labels: {severity: ticket}
         annotations:
@@ -253,7 +253,7 @@ groups:
           description: "The new release's features stay off until you run fanfold cluster finalize."
 
       - alert: FanfoldMirrorBehind
-        expr: max by (job, namespace, topic) (fanfold_mirror_behind_seconds{job="fanfold"}) > 300
+        expr: max by (job, cluster, namespace, topic) (fanfold_mirror_behind_seconds{job="fanfold"}) > 300
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -261,7 +261,7 @@ groups:
           description: "fanfold mirror status shows whether the mirror is running, and what delays it."
 
       - alert: FanfoldMirrorProblem
-        expr: max by (job, namespace, topic) (fanfold_mirror_problems{job="fanfold"} > 0 or fanfold_mirror_failing_groups{job="fanfold"} > 0 or fanfold_mirror_missed_tombstones{job="fanfold"} > 0)
+        expr: max by (job, cluster, namespace, topic) (fanfold_mirror_problems{job="fanfold"} > 0 or fanfold_mirror_failing_groups{job="fanfold"} > 0 or fanfold_mirror_missed_tombstones{job="fanfold"} > 0)
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -270,15 +270,19 @@ groups:
 
       # The series moves with the leader of the metadata, so the nodes are joined first.
       - alert: FanfoldMirrorLostRecords
-        expr: increase((max by (job, namespace, topic) (fanfold_mirror_lost_records_total{job="fanfold"}))[1h:1m]) > 0
+        expr: increase((max by (job, cluster, namespace, topic) (fanfold_mirror_lost_records_total{job="fanfold"}))[1h:1m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "The source of the mirror {{ $labels.topic }} has deleted records before they were copied"
           description: "fanfold mirror status lists the offsets. Raise the source's retention, or the mirror's rate."
 
-      # docs/guides/scaling.md explains the states of groups.
+      # docs/guides/scaling.md explains the states of groups. A group that is catching up has the state growing too.
       - alert: FanfoldTooFewConsumers
-        expr: max by (job, namespace, group) (fanfold_group_state{job="fanfold", state="growing"}) > 0
+        expr: |
+          max by (job, cluster, namespace, group) (
+            fanfold_group_state{job="fanfold", state="growing"}
+            unless ignoring (state) fanfold_group_processed_per_second{job="fanfold"} > fanfold_group_arriving_per_second{job="fanfold"}
+          ) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -286,7 +290,7 @@ groups:
           description: "fanfold group advise {{ $labels.group }} shows how many it needs."
 
       - alert: FanfoldNoConsumers
-        expr: max by (job, namespace, group) (fanfold_group_state{job="fanfold", state="nobody", type="share"}) > 0
+        expr: max by (job, cluster, namespace, group) (fanfold_group_state{job="fanfold", state="nobody", type="share"}) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -294,7 +298,7 @@ groups:
           description: "Start consumers: fanfold group advise {{ $labels.group }} shows how many."
 
       - alert: FanfoldConsumersStuck
-        expr: max by (job, namespace, group, state) (fanfold_group_state{job="fanfold", state=~"stuck|poison"}) > 0
+        expr: max by (job, cluster, namespace, group, state) (fanfold_group_state{job="fanfold", state=~"stuck|poison"}) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -302,7 +306,7 @@ groups:
           description: "More of them do not help. See their logs, and: fanfold group advise {{ $labels.group }}"
 
       - alert: FanfoldQueueStalled
-        expr: max by (job, namespace, group, topic) (fanfold_queue_stalled{job="fanfold"}) > 0
+        expr: max by (job, cluster, namespace, group, topic) (fanfold_queue_stalled{job="fanfold"}) > 0
         for: 2m
         labels: {severity: page}
         annotations:
@@ -310,7 +314,7 @@ groups:
           description: "More workers will not help. For the cause, run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
 
       - alert: FanfoldQueueStuck
-        expr: max by (job, namespace, group, topic) (fanfold_group_warning{job="fanfold", source=~"stuck|push"}) > 0
+        expr: max by (job, cluster, namespace, group, topic) (fanfold_group_warning{job="fanfold", source=~"stuck|push"}) > 0
         for: 3m
         labels: {severity: ticket}
         annotations:
@@ -319,7 +323,7 @@ groups:
 
       # The warning is missing for a while when a node restarts, which must not resolve the alert.
       - alert: FanfoldJobsFailing
-        expr: max by (job, namespace, group, topic) (fanfold_group_warning{job="fanfold", source="failing"}) > 0
+        expr: max by (job, cluster, namespace, group, topic) (fanfold_group_warning{job="fanfold", source="failing"}) > 0
         for: 5m
         keep_firing_for: 5m
         labels: {severity: ticket}
@@ -329,7 +333,7 @@ groups:
 
       # The warning lasts for 10 minutes after the last job has died.
       - alert: FanfoldNewDeadLetters
-        expr: max by (job, namespace, group, topic) (fanfold_group_warning{job="fanfold", source=~"dead_jobs|dead_letters"}) > 0
+        expr: max by (job, cluster, namespace, group, topic) (fanfold_group_warning{job="fanfold", source=~"dead_jobs|dead_letters"}) > 0
         labels: {severity: ticket}
         annotations:
           summary: "Jobs of queue {{ $labels.topic }} have died"
@@ -339,9 +343,9 @@ groups:
       # queue that has grown without a warning. The two windows hide the gap in the count while a leader changes.
       - alert: FanfoldDeadLettersGrew
         expr: >
-          min_over_time(sum by (job, namespace, topic) (fanfold_share_records{job="fanfold", state="ready", topic=~"dlq[.].+"})[2m:30s])
-          > max_over_time(sum by (job, namespace, topic) (fanfold_share_records{job="fanfold", state="ready", topic=~"dlq[.].+"})[10m:30s] offset 10m)
-          unless on (job, namespace, topic)
+          min_over_time(sum by (job, cluster, namespace, topic) (fanfold_share_records{job="fanfold", state="ready", topic=~"dlq[.].+"})[2m:30s])
+          > max_over_time(sum by (job, cluster, namespace, topic) (fanfold_share_records{job="fanfold", state="ready", topic=~"dlq[.].+"})[10m:30s] offset 10m)
+          unless on (job, cluster, namespace, topic)
           label_replace(max_over_time(fanfold_group_warning{job="fanfold", source=~"dead_jobs|dead_letters"}[20m]), "topic", "dlq.$1", "topic", "(.+)") > 0
         labels: {severity: ticket}
         annotations:
@@ -349,7 +353,7 @@ groups:
           description: "To find their queue, run: fanfold queue list"
 
       - alert: FanfoldTooManyConsumers
-        expr: max by (job, namespace, group) (fanfold_group_state{job="fanfold", state="idle"}) > 0
+        expr: max by (job, cluster, namespace, group) (fanfold_group_state{job="fanfold", state="idle"}) > 0
         for: 6h
         labels: {severity: ticket}
         annotations:
@@ -358,7 +362,7 @@ groups:
 
       # Such a group has no lag, so FanfoldGroupBehind cannot fire. Exclude groups that are meant not to commit.
       - alert: FanfoldGroupNotCommitting
-        expr: max by (job, namespace, group) (fanfold_group_partitions_never_committed{job="fanfold"}) > 0
+        expr: max by (job, cluster, namespace, group) (fanfold_group_partitions_never_committed{job="fanfold"}) > 0
         for: 20m
         labels: {severity: ticket}
         annotations:

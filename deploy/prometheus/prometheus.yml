@@ -19,6 +19,8 @@ scrape_configs:
           - a.example.com:9094
           - b.example.com:9094
           - c.example.com:9094
+        # If this job has the nodes of several clusters, list each cluster separately, with its name:
+        # labels: {cluster: production}
 
   # On Kubernetes the service of the pods names them all. Use this instead, also with the
   # lines for logins, and tls_config: {ca_file: ca.crt, server_name: fanfold.fanfold}

@@ -84,7 +84,27 @@ func (n *Node) diskFindings() (found []finding.Finding) {
 	if len(found) == 0 { // a read-only or broken disk still reports its free space
 		found = finding.OfDisk("its disk", -1, -1, n.writeFailure())
 	}
-	return found
+	return append(found, n.damageFindings()...)
+}
+
+// damageFindings reports damage that no other replica can repair.
+func (n *Node) damageFindings() []finding.Finding {
+	var damaged int64
+	var cause error
+	n.eachReplica(func(r *localReplica) {
+		if err := r.damaged.Load(); err != nil && n.Lost(r.topic, r.number) != nil {
+			damaged++
+			cause = *err
+		}
+	})
+	if damaged == 0 {
+		return nil
+	}
+	return []finding.Finding{{
+		Severity: finding.Problem,
+		What:     fmt.Sprintf("it has the only replica of %s with damaged records, at which readers stop (%v)", units.Plural(damaged, "partition"), cause),
+		Fix:      `restore a backup, or save what is intact; see docs/operation/disks.md, "Damaged files"`,
+	}}
 }
 
 // checkDataDir notices a volume that was unmounted. Its mount point stays, and has free space.

@@ -100,7 +100,11 @@ func (n *Node) scrub(ctx context.Context, r *localReplica, rate int64) {
 	err := l.Scrub(ctx, pace)
 	var corrupt *log.CorruptionError
 	switch {
-	case err == nil || ctx.Err() != nil || errors.Is(err, log.ErrClosed):
+	case err == nil:
+		if n.Lost(r.topic, r.number) != nil { // an only replica is never rebuilt, but its damaged records can be deleted
+			r.damaged.Store(nil)
+		}
+	case ctx.Err() != nil || errors.Is(err, log.ErrClosed):
 	case errors.As(err, &corrupt), errno.Is(err, syscall.EIO) && r.group.Probe() == nil: // otherwise the whole disk is away
 		n.foundDamage(r, err)
 	default:

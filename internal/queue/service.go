@@ -114,6 +114,7 @@ func New(cfg Config) *Service {
 		Rules: s.Rules, Begin: s.Begin, TransactionOpen: s.transactionOpen, TopicName: s.topicName, Partitions: s.partitions,
 		DeadLetters: s.DeadLetters, Limiter: s.limiters, Stalls: s.Clock(), CheckRetention: s.Retention.CheckDelay, KeptLocal: s.Retention.KeptLocal,
 		StoreResults: s.storeResults,
+		Doubt:        s.node.Doubt,
 		Deletable:    s.Retention.Deletable,
 		TopicDeleted: func(id [16]byte) bool { return s.node.Image().TopicByID(id) == nil },
 	})

@@ -165,6 +165,7 @@ func (l *Leases) lockJobs(ctx context.Context, p *sharehub.Partition, fetch shar
 		err = l.readJobs(ctx, &a, &taken)
 		taken.Release()
 		if err != nil {
+			p.NoteDamage(err) // first, so that no other take gets these jobs
 			p.Return(member, taken.Deliveries)
 			if errors.Is(err, errNoMemory) { // the caller asks again
 				return head, 0, nil

@@ -10,9 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
 	"github.com/fanfold/fanfold/log"
+	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
 
@@ -152,6 +155,9 @@ func (a *takeAnswer) readPart(part log.Range) error {
 		h, err := record.ParseHeader(raw)
 		if err != nil || h.Bytes() > len(raw) {
 			return fmt.Errorf("read jobs: %w", errors.Join(io.ErrUnexpectedEOF, err))
+		}
+		if err := record.CheckCRC(raw[:h.Bytes()]); err != nil {
+			return protocol.Errorf(kerr.CorruptMessage, "the stored batch at offset %d is damaged: %v", h.BaseOffset, err)
 		}
 		if err := a.readBatch(&h, raw[:h.Bytes()]); err != nil {
 			return err

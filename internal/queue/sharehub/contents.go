@@ -45,6 +45,9 @@ func (p *Partition) readContents(k *logScan, r log.Range) error {
 			}
 		}
 		raw := have[k.begins[i]-at : k.ends[i]-at]
+		if err := p.checkBatch(raw); err != nil {
+			return err
+		}
 		if err := p.decode(k, b, raw, from); err != nil {
 			b.Reuse(b.First, b.Last)
 			b.Unreadable = fmt.Sprintf("The broker cannot decode the record's batch to read its key and delay: %v.", err)

@@ -65,6 +65,7 @@ func (p *Partition) deadLetterBatch(place Place, pr share.Producer, dead []share
 func (p *Partition) deadLetterRecord(source *recordReader, place Place, l share.DeadLetter, now int64) (record.Record, error) {
 	r, err := source.record(p.log, l.Offset)
 	if err != nil {
+		p.NoteDamage(err)
 		return record.Record{}, err
 	}
 	if r.unreadable != nil && source.head.NextOffset() != source.reported {

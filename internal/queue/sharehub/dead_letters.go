@@ -264,6 +264,7 @@ func (p *Partition) countWritten(ctx context.Context, pr share.Producer, dead []
 	dead = dead[:min(len(dead), len(origins))]
 	for i, l := range dead {
 		r, err := source.record(p.log, l.Offset)
+		p.NoteDamage(err)
 		if err != nil || !origins[i].matches(Origin{l.Offset, r.timestamp}) {
 			return i, err
 		}

@@ -53,6 +53,7 @@ type Partition struct {
 	ctx    context.Context // ends when the partition is thrown away
 	cancel context.CancelFunc
 
+	damaged   atomic.Bool                // see NoteDamage
 	startTime atomic.Pointer[recordTime] // see timeOfStart
 	lastDeath atomic.Pointer[time.Time]  // see diedRecently
 
@@ -259,6 +260,11 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 		if downloadOf(err) != nil {
 			return Taken{}, nil
 		}
+		if err == nil && !f.lease { // a lease's batches are checked when they are decoded, without mu
+			if err = p.checkBatches(k, records); err != nil {
+				records.Release()
+			}
+		}
 		if err != nil {
 			p.mu.flow.addFailure(err)
 			return Taken{}, err
@@ -313,7 +319,8 @@ func (p *Partition) read(k *logScan, first, last int64, f *Fetch, few bool) (log
 // for a small read, because little of it may be deliverable. The caller holds mu.
 func (p *Partition) find(k *logScan, first, last int64, f *Fetch, few bool) (log.Range, error) {
 	follows := p.mu.config.FollowsLog()
-	if !follows || p.mu.recent.recall(&p.mu.places, first) {
+	damaged := p.damaged.Load()
+	if !damaged && (!follows || p.mu.recent.recall(&p.mu.places, first)) {
 		if records, ok := p.findCached(k, first, last, f); ok {
 			return records, nil
 		}
@@ -329,15 +336,18 @@ func (p *Partition) find(k *logScan, first, last int64, f *Fetch, few bool) (log
 	}
 	r := p.log.Read(partition.FetchRequest{
 		Offset: first, MaxBytes: maxBytes, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
-		Committed: p.mu.config.Committed,
+		Committed: p.mu.config.Committed, Again: damaged,
 	})
 	if r.Err != nil {
+		p.NoteDamage(r.Err)
 		return log.Range{}, r.Err
 	}
 	if err := p.mu.places.find(r.Records, r.Aborted, k.buf, first, scanTo, scanRecords); err != nil {
 		r.Records.Release()
 		p.mu.places = places{}
-		return log.Range{}, protocol.Errorf(kerr.CorruptMessage, "%v", err)
+		err = protocol.Errorf(kerr.CorruptMessage, "%v", err)
+		p.NoteDamage(err)
+		return log.Range{}, err
 	}
 	k.choose(&p.mu.places, first, last, f.Limits.MaxRecords, f.MaxBytes)
 	return r.Records, nil

@@ -77,6 +77,10 @@ func (s *scattered) findBatch(offset int64) (last int64, ok bool) {
 		records.Release()
 		return 0, false
 	}
+	if s.toClient && s.p.checkBatches(k, records) != nil {
+		records.Release()
+		return 0, false
+	}
 	b := &k.reading.Batches[0]
 	last = min(b.Last, end-1)
 	s.batches = slices.Insert(s.batches, at, scatteredBatch{b.First, last, records.Part(k.begins[0], k.bytes())})

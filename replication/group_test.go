@@ -365,8 +365,8 @@ func TestGroupDropsAwaited(t *testing.T) {
 	term := rep.awaitLeading()
 	g := rep.group
 	a := &ask{id: 77, done: make(chan struct{}), stored: 1}
-	g.await(1<<40, term, a)
-	g.await(1<<40+1, term, leaderStart{})
+	g.await(1<<40, term, 0, a)
+	g.await(1<<40+1, term, 0, leaderStart{})
 	g.mu.Lock()
 	r, s := g.mu.raft, g.mu.store
 	g.mu.Unlock()
@@ -393,7 +393,7 @@ func TestGroupDropsAwaitedOfAnotherTerm(t *testing.T) {
 	term := rep.awaitLeading()
 	g := rep.group
 	a := &ask{id: 78, done: make(chan struct{}), stored: 1}
-	g.await(1<<40, term, a)
+	g.await(1<<40, term, 0, a)
 	if request := g.takeAwaited(1<<40, term+1); request != nil {
 		t.Errorf("the entry of the next term is taken for this one: %v", request)
 	}

@@ -61,6 +61,10 @@ func (c *conn) handshake() error {
 	if c.listener.certificates == nil {
 		return nil
 	}
+	// Java clients try another node after a closed connection, but throw an exception when they see an expired certificate.
+	if c.srv.health.OutForCertificate() && time.Now().After(c.listener.certificates.Expires()) {
+		return io.EOF
+	}
 	deadline := time.Now().Add(c.srv.cfg.FirstRequestTimeout)
 	if err := errors.Join(c.setReadDeadline(deadline), c.nc.SetWriteDeadline(deadline)); err != nil {
 		return err

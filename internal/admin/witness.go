@@ -138,10 +138,7 @@ func (v *Cluster) gatherOutages(ctx context.Context, c *Client) {
 		n.hangs = signs.hangs
 		if signs.expired {
 			n.Outage = expiredText
-			n.reported = []finding.Finding{{
-				Severity: finding.Problem, Source: finding.Service, Node: &n.ID, What: "it is out of service, because " + expiredText,
-				Fix: "replace the certificate's files, which the node reloads by itself; if fanfold cluster init-tls made them, run it again with --renew",
-			}}
+			n.reported = []finding.Finding{n.outageFinding()}
 		}
 		if !isFrom(resp, v.clusterID, n.ID) {
 			return

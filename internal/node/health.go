@@ -185,7 +185,10 @@ func (h *Health) MetadataOutage() error {
 }
 
 // refusesClients reports whether the node is out of service although the others still count on its replicas.
-func (h *Health) refusesClients() bool { return h.StaleAccess() || h.state.Load().standing == refusing }
+func (h *Health) refusesClients() bool { return h.StaleAccess() || h.OutForCertificate() }
+
+// OutForCertificate reports whether the node is out of service because a certificate has expired.
+func (h *Health) OutForCertificate() bool { return h != nil && h.state.Load().standing == refusing }
 
 // StaleAccess reports whether the node must not trust its users, ACLs and access keys. It is then also out of service.
 func (h *Health) StaleAccess() bool { return h != nil && h.state.Load().accessLag.isStale() }
@@ -225,12 +228,18 @@ func (h *Health) Silence(node int32) time.Duration {
 var errAskedIsOut = errors.New("the node that was asked has withdrawn from the cluster, and has no contact with it")
 
 // Silent returns why a node is not heard from although it is running. It returns nil if that node is heard from, or
-// seems to be down.
+// seems to be down. A node that refuses its clients because of its certificate is silent too: only its peers hear it.
 func (h *Health) Silent(node int32) error {
-	if h == nil || h.node.Alive(node) {
+	if h == nil {
 		return nil
 	}
 	fault, running := h.raft.PeerFault(node)
+	if report := h.node.reports.of(node); fault == raftextra.CertificateExpired && report != nil && report.RefusesClients {
+		return errCertificate
+	}
+	if h.node.Alive(node) {
+		return nil
+	}
 	if running && h.Withdrawn() {
 		return errAskedIsOut
 	}

@@ -74,6 +74,9 @@ func (h *history) observe(n Node, slow Demotion) {
 	if n.Up || h.stopping {
 		h.down = 0
 	}
+	if h.down >= outageFrom && h.slow.Cause == "" {
+		slow = Demotion{} // a disk that hangs once is one incident, and not also the start of a slow period
+	}
 	if (slow.Cause == "") == (h.slow.Cause == "") {
 		h.differed = max(0, h.differed-Interval) // not at once, because a disk may be slow in bursts
 	} else if h.differed += Interval; h.differed >= sustained {

@@ -81,6 +81,17 @@ func TestSlowPeriodsAreIncidents(t *testing.T) {
 	}
 }
 
+// The meters still report a hang for some seconds after its end.
+func TestDiskThatHangsOnceDemotesNobody(t *testing.T) {
+	c := newCourt(3)
+	c.nodes[1].Report.Sync = 8 * time.Second
+	c.outage(1)
+	c.pass(8 * time.Second)
+	if cause := c.current[1].Cause; cause != "" {
+		t.Errorf("the node is demoted: %s", cause)
+	}
+}
+
 func TestNodeThatIsSlowMostOfTheTimeIsDemoted(t *testing.T) {
 	c := newCourt(3)
 	for cycle := range 9 {

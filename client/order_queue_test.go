@@ -63,7 +63,7 @@ func (c halfClosingConn) Read(b []byte) (int, error) {
 
 func (c halfClosingConn) Close() error {
 	if c.broken.Err() != nil {
-		return nil
+		return nil //nolint:nilerr // the broker must not learn that the connection has ended
 	}
 	return c.Conn.Close()
 }

@@ -49,9 +49,9 @@ func (c *court) outage(id int32) {
 
 func TestProbationDoublesAndIsForgotten(t *testing.T) {
 	c := newCourt(3)
-	for i, seconds := range []time.Duration{0, 30, 60, 120, 240, 480, 600, 600} {
+	for i, seconds := range []int{0, 30, 60, 120, 240, 480, 600, 600} {
 		c.outage(0)
-		if got := c.demotedFor(0); got != max(0, seconds*time.Second-Interval) {
+		if got := c.demotedFor(0); got != max(0, time.Duration(seconds)*time.Second-Interval) {
 			t.Errorf("after outage %d, the node is demoted for %v, want %d s", i+1, got, seconds)
 		}
 	}

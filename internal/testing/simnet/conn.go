@@ -272,7 +272,7 @@ func (h *half) send(part []byte, now time.Time, c *conn) {
 	if due.Before(h.lastDue) {
 		due = h.lastDue
 	}
-	if speed := cmp.Or(h.speed, int(h.cfg.BytesPerSecond)); speed > 0 {
+	if speed := cmp.Or(h.speed, h.cfg.BytesPerSecond); speed > 0 {
 		due = due.Add(time.Duration(len(part)) * time.Second / time.Duration(speed))
 	}
 	h.lastDue = due

@@ -265,7 +265,7 @@ func TestWithdrawnAloneMakesACrashUncountedAndQuadruplesTheLimit(t *testing.T) {
 			t.Errorf("the limits are %d and %d ms", first.IsolationWait, second.IsolationWait)
 		}
 		s.settle(1, "extend", second, `,"alone":true,"visibility":"1s"`, http.StatusOK)
-		s.Pass(2 * time.Second)
+		s.Pass(15 * time.Second) // the leadership may return to the preferred node just now, which prolongs the lease
 		s.wantHistory("q:0:0", "worker_lost worker_lost worker_lost worker_lost*")
 	})
 }

@@ -260,12 +260,13 @@ func TestWithdrawnAloneMakesACrashUncountedAndQuadruplesTheLimit(t *testing.T) {
 		s.settle(2, "extend", first, `,"not_alone":true`, http.StatusOK)
 		s.settle(3, "extend", first, `,"alone":true,"visibility":"1s"`, http.StatusOK) // a repetition that was delayed
 		s.losePower()
+		s.Pass(time.Minute) // the leadership returns to the preferred node, which would prolong the next lease
 		second := s.takeOneAs(1, "wait=20s", "")
 		if first.IsolationWait != 10_000 || second.IsolationWait != 40_000 {
 			t.Errorf("the limits are %d and %d ms", first.IsolationWait, second.IsolationWait)
 		}
 		s.settle(1, "extend", second, `,"alone":true,"visibility":"1s"`, http.StatusOK)
-		s.Pass(15 * time.Second) // the leadership may return to the preferred node just now, which prolongs the lease
+		s.Pass(2 * time.Second)
 		s.wantHistory("q:0:0", "worker_lost worker_lost worker_lost worker_lost*")
 	})
 }

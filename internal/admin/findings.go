@@ -57,12 +57,12 @@ func (n *Node) findings() []finding.Finding {
 	var noticed []finding.Finding
 	// The node's own finding about a failed disk has the cause, while DescribeLogDirs has only an error code.
 	explained := n.diskFailed && n.reports(finding.Disk)
-	explained = explained || n.Outage == expiredText // such a node closes every connection
+	explained = explained || n.Outage == finding.CertificateExpired // such a node closes every connection
 	if n.Problem != "" && !explained {
 		noticed = append(noticed, finding.Finding{Severity: finding.Problem, Source: finding.Cluster, What: n.Problem, Fix: "check that its process is running, and read its log"})
 	}
 	if n.Outage != "" && !n.reports(finding.Service) {
-		noticed = append(noticed, n.outageFinding())
+		noticed = append(noticed, finding.OfOutage(n.ID, n.Outage))
 	}
 	if n.Demoted != "" { // the node itself may not have heard of it, or may not respond
 		noticed = append(noticed, n.demotion.Finding(n.ID))
@@ -75,16 +75,6 @@ func (n *Node) findings() []finding.Finding {
 		noticed[i].Node = &n.ID
 	}
 	return append(noticed, n.reported...)
-}
-
-// outageFinding describes an outage that the node has not reported itself.
-func (n *Node) outageFinding() finding.Finding {
-	f := finding.OfOutage(n.Outage, n.Outage == unheardText)
-	f.Node = &n.ID
-	if n.Outage == expiredText {
-		f.Fix = "replace the certificate's files, which the node reloads by itself; if fanfold cluster init-tls made them, run it again with --renew"
-	}
-	return f
 }
 
 // reports tells whether the node has reported a problem from a source.

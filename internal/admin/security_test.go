@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/testing/certtest"
 )
 
@@ -49,7 +50,7 @@ func TestNodeWithAnExpiredCertificateIsNotDown(t *testing.T) {
 	v := &Cluster{nodes: []*Node{{ID: 3, Address: node.ListenAddrs()[0]}}}
 	v.gatherOutages(t.Context(), &Client{options: Options{Timeout: time.Minute, Security: Security{TLS: ca.Client(t, "")}}})
 	n := v.node(3)
-	if found := n.findings(); n.Outage != expiredText || len(found) != 1 || !strings.Contains(found[0].Fix, "--renew") {
+	if found := n.findings(); n.Outage != finding.CertificateExpired || len(found) != 1 || !strings.Contains(found[0].Fix, "--renew") {
 		t.Errorf("the node is %s, with the findings %+v", n.State(), found)
 	}
 }

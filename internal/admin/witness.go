@@ -137,24 +137,18 @@ func (v *Cluster) gatherOutages(ctx context.Context, c *Client) {
 		resp, signs := c.describeAt(ctx, n.Address, req)
 		n.hangs = signs.hangs
 		if signs.expired {
-			n.Outage = expiredText
-			n.reported = []finding.Finding{n.outageFinding()}
+			n.Outage = finding.CertificateExpired
+			n.reported = []finding.Finding{finding.OfOutage(n.ID, n.Outage)}
 		}
 		if !isFrom(resp, v.clusterID, n.ID) {
 			return
 		}
-		n.Outage = cmp.Or(n.Outage, unheardText)
+		n.Outage = cmp.Or(n.Outage, finding.Unheard)
 		reported, _, _ := findingwire.Of(&resp.UnknownTags) // Outage is reason enough
 		// Its findings about queues are as stale as its view.
 		n.reported = slices.DeleteFunc(reported, func(f finding.Finding) bool { return f.Node == nil || f.Severity != finding.Problem })
 	})
 }
-
-// unheardText is the cause of an outage that no node has explained.
-const unheardText = "the other nodes cannot reach it"
-
-// expiredText is the cause of an outage that a node cannot report, because clients refuse its certificate.
-const expiredText = "its certificate has expired"
 
 // isExpired reports whether a connection has failed on the dates of the server's certificate.
 func isExpired(err error) bool {

@@ -54,3 +54,13 @@ func TestMergeListsEachSubjectOnce(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestOutageHasTheRemedyOfItsCause(t *testing.T) {
+	for cause, remedy := range map[string]string{
+		CutOff: "firewalls", Unheard: "firewalls", CertificateExpired: "--renew", "its disk does not respond": "check its disk",
+	} {
+		if f := OfOutage(2, cause); *f.Node != 2 || !strings.Contains(f.Fix, remedy) {
+			t.Errorf("%s: node %d, remedy %q", cause, *f.Node, f.Fix)
+		}
+	}
+}

@@ -39,10 +39,7 @@ func (n *Node) serviceFindings() []finding.Finding {
 	hanging, longest := n.raft.Internal().HangingWrites()
 	switch {
 	case s.outage != nil:
-		f = finding.OfOutage(s.outage.Error(), s.outage == errCutOff)
-		if s.outage == errCertificate {
-			f.Fix = "replace the certificate's file; the node returns without a restart"
-		}
+		f = finding.OfOutage(n.NodeID(), s.outage.Error())
 	case s.fault == raftextra.DiskHangs && hanging > 0, s.fault == raftextra.DiskFails:
 		f.What = faultText[s.fault].Error()
 	case hanging > 0:

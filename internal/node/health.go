@@ -31,9 +31,9 @@ const (
 
 // The reasons for which a node is out of service. Clients see them without authentication, so they have no details.
 var (
-	errCutOff      = errors.New("it cannot reach a majority of the nodes")
+	errCutOff      = errors.New(finding.CutOff)
 	errStaleAccess = errors.New("it lacks the latest changes of users, ACLs or access keys")
-	errCertificate = errors.New("its certificate has expired")
+	errCertificate = errors.New(finding.CertificateExpired)
 	faultText      = map[raftextra.Fault]error{
 		raftextra.DiskHangs:          errors.New("its disk does not respond"),
 		raftextra.DiskFails:          errors.New("its disk cannot be written"),

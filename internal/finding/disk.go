@@ -37,7 +37,8 @@ func OfDisk(name string, totalBytes, freeBytes int64, failure error) []Finding {
 		f.Fix = "check the node's log and that the volume is mounted; see docs/operation/disks.md"
 	case full != "":
 		f.What = fmt.Sprintf("%s is %s, %s are free", name, full, units.FormatBytes(freeBytes))
-		f.Fix = "delete topics, shorten retention, or move replicas to other nodes: fanfold cluster rebalance"
+		f.Fix = "enlarge the volume, or move replicas to other nodes: fanfold cluster rebalance. If fanfold queue list shows a backlog, " +
+			"run more workers, because retention keeps unfinished jobs. Only if you can lose their records, shorten the retention of topics or delete them"
 	default:
 		return nil
 	}

@@ -64,3 +64,14 @@ func TestOutageHasTheRemedyOfItsCause(t *testing.T) {
 		}
 	}
 }
+
+// A queue's backlog can fill a disk, and deleting its topic loses those jobs.
+func TestFullDiskNamesHarmlessRemediesFirst(t *testing.T) {
+	harmless, _, _ := strings.Cut(OfDisk("its disk", 100<<30, 1<<30, nil)[0].Fix, "delete")
+	harmless, _, _ = strings.Cut(harmless, "shorten")
+	for _, remedy := range []string{"enlarge", "rebalance", "workers"} {
+		if !strings.Contains(harmless, remedy) {
+			t.Errorf("%q is not among the first remedies: %s", remedy, harmless)
+		}
+	}
+}

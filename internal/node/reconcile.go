@@ -408,7 +408,7 @@ func (n *Node) tellFull() {
 	for _, disk := range n.disks.All() {
 		if err := disk.Short(); err != nil {
 			full = true
-			n.opts.Logger.Error("the disk is full, and takes no more records: delete topics, or shorten their retention", "dir", disk.Dir(), "error", err)
+			n.opts.Logger.Error("the disk is full, and takes no more records: enlarge the volume, or let workers finish the queues; see docs/operation/disks.md", "dir", disk.Dir(), "error", err)
 		}
 	}
 	if full {

@@ -54,6 +54,35 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 4m, exp_samples: []}
       - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldTiered.*"})', eval_time: 50m, exp_samples: [{labels: '{}', value: 2}]}
 
+  - name: the job has another name
+    interval: 1m
+    input_series:
+      - {series: 'up{job="brokers", instance="a"}', values: "0x15"}
+    promql_expr_test:
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="FanfoldNotMonitored", job="fanfold"}', value: 1}]
+
+  - name: clients are refused, for a moment and for long
+    interval: 1m
+    input_series:
+      - {series: 'up{job="fanfold", instance="a"}', values: "1x40"}
+      - {series: 'fanfold_share_refused_total{job="fanfold", instance="a", group="g", topic="t"}', values: "0x2 900x17 901+1x20"}
+      - {series: 'fanfold_schedules_failing{job="fanfold", instance="a"}', values: "0 1x2 0x16 1x20"}
+      - {series: 'fanfold_connections_refused_total{job="fanfold", instance="a"}', values: "0x40"}
+      - {series: 'fanfold_gateway_connections_refused_total{job="fanfold", instance="a", listener="AMQP"}', values: "0x2 900x17 901+1x20"}
+    promql_expr_test:
+      - {expr: 'count(count_over_time(ALERTS{alertstate="firing"}[20m]))', eval_time: 20m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertstate="firing", alertname=~"FanfoldQueueFull|FanfoldScheduleFailing"})', eval_time: 30m, exp_samples: [{labels: '{}', value: 2}]}
+    alert_rule_test:
+      - alertname: FanfoldConnectionsRefused
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: fanfold, instance: a, listener: AMQP, severity: page}
+            exp_annotations:
+              summary: a keeps refusing AMQP connections
+              description: Its log shows which limit is reached. Look for a client that leaks connections, or raise the limit.
+
   - name: clocks are wrong
     interval: 1m
     input_series:
@@ -71,6 +100,7 @@ tests:
   - name: an upgrade is not finalized
     interval: 1m
     input_series:
+      - {series: 'up{job="fanfold", instance="a"}', values: "1x10140"}
       - {series: 'fanfold_cluster_finalization_pending{job="fanfold", instance="a"}', values: "1x10200"}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6d, exp_samples: []}
@@ -81,6 +111,7 @@ tests:
   - name: one cluster gets its first backup, and another does not
     interval: 1m
     input_series:
+      - {series: 'up{job="fanfold", instance="a"}', values: "1x1620"}
       - {series: 'fanfold_backup_age_seconds{job="fanfold", namespace="daily", instance="a"}', values: "-1x1440 0+60x200"}
       - {series: 'fanfold_backup_age_seconds{job="fanfold", namespace="never", instance="b"}', values: "-1x800"} # its pod is replaced
       - {series: 'fanfold_backup_age_seconds{job="fanfold", namespace="never", instance="c"}', values: "_x800 -1x840"}
@@ -94,6 +125,7 @@ tests:
   - name: a certificate has two weeks and an hour left, and is renewed after two hours
     interval: 1m
     input_series:
+      - {series: 'up{job="fanfold", instance="a"}', values: "1x130"}
       - {series: 'fanfold_certificate_expiry_seconds{job="fanfold", instance="a", listener="HTTP"}', values: "1213200x120 7776000x20"}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 55m, exp_samples: []}
@@ -127,6 +159,7 @@ tests:
   - name: a failing queue's nodes restart
     interval: 1m
     input_series:
+      - {series: 'up{job="fanfold", instance="a"}', values: "1x30"}
       - {series: 'fanfold_group_warning{job="fanfold", instance="a", source="failing", group="g", topic="failing"}', values: "1x10 stale"}
       - {series: 'fanfold_group_warning{job="fanfold", instance="b", source="failing", group="g", topic="failing"}', values: "_x13 1x5 stale"}
     promql_expr_test:
@@ -191,6 +224,7 @@ tests:
   - name: one queue is catching up, and another is falling behind
     interval: 1m
     input_series:
+      - {series: 'up{job="fanfold", instance="a"}', values: "1x15"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="fast", type="share", state="growing"}', values: "1x20"}
       - {series: 'fanfold_group_arriving_per_second{job="fanfold", instance="a", group="fast", type="share"}', values: "1x20"}
       - {series: 'fanfold_group_processed_per_second{job="fanfold", instance="a", group="fast", type="share"}', values: "5x20"}

@@ -37,6 +37,7 @@ tests:
   - name: the relay of one database is gone, and that of another cannot count
     interval: 1m
     input_series:
+      - {series: 'up{job="fanfold-outbox", instance="a"}', values: "1x10"}
       - {series: 'fanfold_outbox_active{job="fanfold-outbox", instance="a", database="billing", table="t"}', values: "1x2 stale"}
       - {series: 'fanfold_outbox_active{job="fanfold-outbox", instance="b", database="shop", table="t"}', values: "1x30"}
     promql_expr_test:

@@ -42,3 +42,12 @@ groups:
         annotations:
           summary: "The outbox {{ $labels.table }} of {{ $labels.database }} has rows that cannot be published"
           description: "See their errors: fanfold outbox status"
+
+      # The other rules select the job by its name, so they would be silent. A Prometheus without relays raises no alert.
+      - alert: FanfoldOutboxNotMonitored
+        expr: count by (job) (fanfold_outbox_active) unless on () up{job="fanfold-outbox"}
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "Relays are scraped by the job {{ $labels.job }}, so no other outbox alert can fire"
+          description: "Rename the job to fanfold-outbox, or replace that name in the rules."

@@ -41,7 +41,8 @@ type HTTPServer struct {
 	listener     net.Listener
 	connections  atomic.Int64
 	lastAccepted atomic.Pointer[time.Time]
-	refused      atomic.Int64 // the second in which a connection was last refused
+	refusals     atomic.Int64
+	lastRefused  atomic.Int64 // the second in which a connection was last refused
 	open         sync.Map     // from net.Conn to *httpConn
 	strangers    Strangers
 	stopped      atomic.Bool // the listener is closed, or about to be
@@ -92,7 +93,8 @@ func (s *HTTPServer) countConnection(c net.Conn, state http.ConnState) {
 			s.strangers.Add(c)
 			return
 		}
-		if now := time.Now().Unix(); s.refused.Swap(now) != now {
+		s.refusals.Add(1)
+		if now := time.Now().Unix(); s.lastRefused.Swap(now) != now {
 			s.Logger.Warn("HTTP connection refused: there are as many as the port or the limit of open files (ulimit -n) allows", "limit", most)
 		}
 		_ = c.Close() // it is counted until its goroutine finds it closed
@@ -131,6 +133,9 @@ func (s *HTTPServer) Disconnect(error) {
 
 // Connections returns how many connections are open.
 func (s *HTTPServer) Connections() int { return int(s.connections.Load()) }
+
+// Refusals returns how many connections were closed at once, at a limit.
+func (s *HTTPServer) Refusals() int64 { return s.refusals.Load() }
 
 // ConnectionMemory returns about how many bytes the open connections take, with a long poll on each.
 func (s *HTTPServer) ConnectionMemory() int64 {

@@ -53,3 +53,12 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 	config.SetMultipathTCP(false)
 	return config.Listen(ctx, "tcp", address)
 }
+
+// RefusalsMetric returns the metric of the connections that a port has closed at once, at a limit. Kafka's listeners
+// have a released metric of their own, which has no labels.
+func RefusalsMetric(listener string, count func() int64) prometheus.Collector {
+	return prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "fanfold_gateway_connections_refused_total", Help: "AMQP, SQS and HTTP connections that were closed at once, at a limit.",
+		ConstLabels: prometheus.Labels{"listener": listener},
+	}, func() float64 { return float64(count()) })
+}

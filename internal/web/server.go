@@ -85,6 +85,9 @@ func Listen(ctx context.Context, cfg Config) (*Server, error) {
 		Handler: s.routes(), Protocols: protocols, Encrypted: access.certificates != nil, Logger: logger, Room: s.mostConnections,
 		Socket: ln, Dismissal: notServed("the node is stopping; try again, or ask another node"),
 	}
+	if err := s.registry.Register(gateway.RefusalsMetric("HTTP", s.server.Refusals)); err != nil {
+		logger.Error("refused HTTP connections have no metric", "cause", err)
+	}
 	s.server.Serve(access.secure(ln))
 	return s, nil
 }

@@ -68,6 +68,15 @@ groups:
           summary: "{{ $labels.instance }} is down, or Prometheus cannot scrape it"
           description: "Read the error on Prometheus's Targets page first. If the node is down, check its log and restart it. Stop no other node until it is back."
 
+      # All other rules select the job by its name, so they would be silent. If you rename the job, replace it in this file.
+      - alert: FanfoldNotMonitored
+        expr: absent(up{job="fanfold"})
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "Prometheus has no target in the job {{ $labels.job }}, so no other Fanfold alert can fire"
+          description: "Check Prometheus's Targets page. Give the job that scrapes the nodes this name, or fix its service discovery."
+
       # A node that is down, or runs release 0.8, has only the series up. A pod that has vanished counts as down for a day.
       - alert: FanfoldClusterDown
         expr: max by (job, cluster, namespace) (fanfold_node_ready{job="fanfold"} or up{job="fanfold"} or 0 * max_over_time(up{job="fanfold"}[1d])) == 0
@@ -191,11 +200,11 @@ groups:
           description: "Raise its limit (LimitNOFILE, ulimit -n): new connections are refused soon."
 
       - alert: FanfoldConnectionsRefused
-        expr: rate(fanfold_connections_refused_total{job="fanfold"}[2m]) > 0
+        expr: rate(fanfold_connections_refused_total{job="fanfold"}[2m]) > 0 or rate(fanfold_gateway_connections_refused_total{job="fanfold"}[2m]) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} keeps refusing the connections of Kafka clients"
+          summary: "{{ $labels.instance }} keeps refusing {{ or $labels.listener \"Kafka\" }} connections"
           description: "Its log shows which limit is reached. Look for a client that leaks connections, or raise the limit."
 
       # Change the limit to what readers of yours may take. The age comes from the records' timestamps, which may be
@@ -222,6 +231,23 @@ groups:
         annotations:
           summary: "Work has stopped, because its owner was deleted or lacks a permission ({{ $labels.kind }}: {{ $value }})"
           description: "The nodes' logs identify the work. fanfold queue describe and fanfold schedule describe show how to take it over."
+
+      - alert: FanfoldScheduleFailing
+        expr: sum by (job, cluster, namespace) (fanfold_schedules_failing{job="fanfold"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} schedules cannot publish their jobs"
+          description: "fanfold cluster status lists the schedules and the causes."
+
+      # The wait is longer than the window, so that one burst does not page.
+      - alert: FanfoldQueueFull
+        expr: sum by (job, cluster, namespace, group, topic) (rate(fanfold_share_refused_total{job="fanfold"}[4m])) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "Queue {{ $labels.topic }} is at its length limit, and keeps refusing jobs"
+          description: "Add workers, or raise the limit with fanfold queue create --max-length. fanfold queue list shows each queue's backlog."
 
       - alert: FanfoldPushEndpointDown
         expr: max by (job, cluster, namespace, topic, group) (fanfold_push_endpoint_down_seconds{job="fanfold"}) > 300

@@ -45,6 +45,7 @@ func (g *Gateway) admit(nc net.Conn) {
 	open := g.Connections()
 	full := open >= min(maxConnections, g.port.Room()) || g.strangers.Len() >= maxStrangers
 	if full && !g.strangers.CloseOldest() {
+		g.metrics.refusals.Add(1)
 		g.log.Warn("a connection of AMQP is refused: there are too many; the limit of open files may be too low", "open", open, "without_login", g.strangers.Len())
 		_ = nc.Close() // nothing was written
 		return

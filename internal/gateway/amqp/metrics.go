@@ -4,11 +4,13 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/gateway"
 )
 
 type metrics struct {
 	published, unroutable, failed, delivered, dropped atomic.Int64
-	channels, consumers, blocked                      atomic.Int64
+	channels, consumers, blocked, refusals            atomic.Int64
 }
 
 func (g *Gateway) registerMetrics() {
@@ -25,6 +27,7 @@ func (g *Gateway) registerMetrics() {
 		counter("fanfold_amqp_failed_total", "Messages that a queue has refused, or could not store.", &m.failed),
 		counter("fanfold_amqp_delivered_total", "Messages that were sent to clients of AMQP.", &m.delivered),
 		counter("fanfold_amqp_dropped_total", "Messages that exclusive queues or direct reply-to have given up, and that no dead-letter exchange has routed.", &m.dropped),
+		gateway.RefusalsMetric(listenerName, m.refusals.Load),
 		gauge("fanfold_amqp_connections", "Open connections of AMQP.", func() int64 { return int64(g.Connections()) }),
 		gauge("fanfold_amqp_blocked_connections", "Connections that are not read because a disk is full.", m.blocked.Load),
 		gauge("fanfold_amqp_channels", "Open channels.", m.channels.Load),

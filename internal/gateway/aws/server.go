@@ -85,7 +85,7 @@ func Serve(port gateway.Port, cfg Config) *Server {
 	s.answers = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "fanfold_aws_requests_total", Help: "Requests of SQS and SNS, by the code of their error, or OK.",
 	}, []string{"service", "action", "code"})
-	port.Registerer.MustRegister(s.answers, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	port.Registerer.MustRegister(s.answers, gateway.RefusalsMetric("SQS", s.Refusals), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fanfold_aws_connections", Help: "Open connections of the port for SQS and SNS.",
 	}, func() float64 { return float64(s.Connections()) }))
 	ln := port.Listener

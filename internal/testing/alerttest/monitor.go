@@ -34,6 +34,8 @@ type Target struct {
 // Config configures a Monitor.
 type Config struct {
 	Targets []Target
+	// OnlyOutbox leaves out the rules for brokers, which report that no broker is scraped.
+	OnlyOutbox bool
 	// Interval is the time between scrapes, and between evaluations of the rules. Zero means ScrapeInterval.
 	Interval time.Duration
 	// LongestWait replaces each longer `for` of the rules. Nothing else in them is changed. Zero leaves them as they are.
@@ -44,12 +46,14 @@ type Config struct {
 type Monitor struct {
 	t     testing.TB
 	cfg   Config
-	rules string // the text of all rule files, to tell which metrics they read
-	dir   string // has the rule files for promtool
+	files []string // the names of the rule files
+	rules string   // the text of all rule files, to tell which metrics they read
+	dir   string   // has the rule files for promtool
 	began time.Time
 
 	mu struct {
 		sync.Mutex
+		jobs map[string]string // the new names of jobs; see RenameJob
 		// scrapes has the values of all targets by series, for each interval since began.
 		scrapes []map[string]string
 	}
@@ -69,7 +73,12 @@ func Start(t testing.TB, cfg Config) *Monitor {
 	Require(t)
 	cfg.Interval = cmp.Or(cfg.Interval, ScrapeInterval)
 	m := &Monitor{t: t, cfg: cfg, dir: t.TempDir(), began: time.Now()}
-	for _, name := range ruleFiles {
+	m.mu.jobs = map[string]string{}
+	m.files = ruleFiles
+	if cfg.OnlyOutbox {
+		m.files = []string{outboxRules}
+	}
+	for _, name := range m.files {
 		text := shortenWaits(t, readRules(t, name), cfg.LongestWait)
 		must(t, os.WriteFile(filepath.Join(m.dir, name), []byte(text), 0o600))
 		m.rules += text
@@ -104,13 +113,21 @@ func (m *Monitor) scrapeAll(ctx context.Context) {
 		running.Go(func() { pages[i] = scrape(ctx, target) })
 	}
 	running.Wait()
-	values := map[string]string{}
-	for i, target := range m.cfg.Targets {
-		m.parse(pages[i], target, values)
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	values := map[string]string{}
+	for i, target := range m.cfg.Targets {
+		target.Job = cmp.Or(m.mu.jobs[target.Job], target.Job)
+		m.parse(pages[i], target, values)
+	}
 	m.mu.scrapes = append(m.mu.scrapes, values)
+}
+
+// RenameJob gives the targets of a job another name, from the next scrape on.
+func (m *Monitor) RenameJob(from, to string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.jobs[from] = to
 }
 
 // scrape returns a target's page of metrics, with the series up that Prometheus adds.
@@ -180,7 +197,7 @@ func (m *Monitor) query(expr string) (alerts []Alert) {
 	m.t.Helper()
 	input, last := m.recording()
 	test, err := json.Marshal(map[string]any{ // JSON is YAML too
-		"rule_files":          ruleFiles,
+		"rule_files":          m.files,
 		"evaluation_interval": seconds(m.cfg.Interval),
 		"tests": []any{map[string]any{
 			"start_timestamp":  m.began.Unix(),

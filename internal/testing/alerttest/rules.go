@@ -9,7 +9,9 @@ import (
 	"time"
 )
 
-var ruleFiles = []string{"fanfold.rules.yml", "outbox.rules.yml"}
+const outboxRules = "outbox.rules.yml"
+
+var ruleFiles = []string{"fanfold.rules.yml", outboxRules}
 
 // Repository returns the root of the checkout in which the test runs.
 func Repository(t testing.TB) string {

@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -106,7 +107,15 @@ func (s *stage) post(ctx context.Context, port int, path, body string, answer an
 		return err
 	}
 	sign(req)
-	resp, err := s.web.RoundTrip(req)
+	transport := s.web
+	if s.leaksConnections.Load() {
+		transport = s.web.Clone()
+		context.AfterFunc(ctx, transport.CloseIdleConnections)
+	}
+	resp, err := transport.RoundTrip(req)
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Err // without the port, so that repeat logs the error once
+	}
 	if err != nil {
 		return err
 	}

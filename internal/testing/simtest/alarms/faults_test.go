@@ -4,6 +4,7 @@ package alarms
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
@@ -19,7 +20,9 @@ import (
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/storetest"
 	"github.com/fanfold/fanfold/internal/vfs"
 	"github.com/fanfold/fanfold/internal/wait"
@@ -32,6 +35,7 @@ var (
 	three         = setup{}
 	one           = setup{alone: true}
 	withoutBackup = setup{alone: true, noBackup: true}
+	fewFiles      = setup{alone: true, maxOpenFiles: 32}
 )
 
 func raises(alerts string) symptoms { return symptoms{alerts: alerts} }
@@ -50,6 +54,10 @@ var faults = []fault{
 	{"slow node", raises("NodeSlow"), "problem.*node 3.*to respond", three, slowNode},
 	{"freezing node", raises("NodesSuspectEachOther"), "", three, freezingNode},
 	{"leaked connections", outage("ConnectionsRefused"), "", setup{alone: true, maxConnections: 20}, leakedConnections},
+	{"leaked AMQP connections", outage("ConnectionsRefused"), "", fewFiles, leakedAMQPConnections},
+	{"leaked SQS connections", outage("ConnectionsRefused"), "", fewFiles, leakingRequests(sqsQueue)},
+	{"leaked HTTP connections", outage("ConnectionsRefused"), "", fewFiles, leakingRequests(httpQueue)},
+	{"wrong job name", raises("NotMonitored"), "", setup{alone: true, job: "brokers"}, wrongJobName},
 	{"wrong clock", raises("ClockSkew"), `risk \(clock\)`, three, wrongClock},
 	{"clock jump", raises("DeletionsPostponed"), `note \(clock\)`, one, wrongClock},
 	{"old certificate", raises("CertificateExpiresSoon"), `note \(certificate\)`, one, certificateFor(13 * 24 * time.Hour)},
@@ -82,6 +90,8 @@ var faults = []fault{
 	{"dying jobs", raises("NewDeadLetters"), `warning \(dead_jobs\)`, one, workerThat(rejects)},
 	{"death before a restart", raises("DeadLettersGrew"), "", one, deathBeforeRestart},
 	{"stalled queue", outage("QueueStalled"), `warning \(stall\)`, one, stalledQueue},
+	{"full queue", outage("QueueFull"), "", one, fullQueue},
+	{"failing schedule", raises("ScheduleFailing"), `warning \(schedule\)`, one, failingSchedule},
 	{"endpoint down", raises("PushEndpointDown"), `warning \(push\)`, one, endpointDown},
 	{"deleted owner", raises("WorkWithoutRight"), `warning \(schedule\)`, one, deletedOwner},
 
@@ -190,6 +200,31 @@ func leakedConnections(s *stage) func() {
 			}
 		}
 	})
+}
+
+func leakedAMQPConnections(s *stage) func() {
+	return s.background(func(ctx context.Context) {
+		for wait.For(ctx, pace) {
+			if conn, err := s.dialTLS(ctx, "tcp", s.anyNode(simtest.AMQPPort)); err == nil {
+				c := amqpwire.New(conn)
+				context.AfterFunc(ctx, func() { c.Close() })
+				_ = c.OpenAs(ctx, "app", password, 0) // a refusal is the fault
+			}
+		}
+	})
+}
+
+// leakingRequests runs an ordinary application, which then leaves a new connection open for each request.
+func leakingRequests(application func(*stage, string, *atomic.Int64)) func(*stage) func() {
+	return func(s *stage) func() {
+		application(s, jobs, new(atomic.Int64))
+		s.leaksConnections.Store(true)
+		return func() { s.leaksConnections.Store(false) }
+	}
+}
+
+func wrongJobName(s *stage) func() {
+	return func() { s.monitor.RenameJob("brokers", "fanfold") }
 }
 
 func wrongClock(s *stage) func() {
@@ -409,6 +444,28 @@ func stalledQueue(s *stage) func() {
 	s.work(jobs, succeed)
 	s.Pass(2 * time.Minute)
 	return s.Node(1).FreezeDeliveries(s.T.Context(), s.Node(1).Local().Image().Topic(jobs).ID, 0)
+}
+
+func fullQueue(s *stage) func() {
+	s.createQueue(jobs, client.QueueOptions{Partitions: 1, MaxMessages: 5})
+	s.publish(jobs, pace)
+	return func() { s.work(jobs, succeed) }
+}
+
+// failingSchedule lowers the topic's size limit below the size of the schedule's jobs.
+func failingSchedule(s *stage) func() {
+	s.createQueue(jobs, client.QueueOptions{})
+	s.work(jobs, succeed)
+	large := make([]byte, 2000)
+	_, _ = rand.Read(large) // it never fails, and the result cannot be compressed
+	_, err := s.library("app").Schedules().Create(s.T.Context(), client.Schedule{Name: jobs, Topic: jobs, Every: time.Minute, Value: large})
+	s.Must(err)
+	limit := func(bytes string) {
+		_, err := s.Client.Admin.AlterTopicConfigs(s.T.Context(), []kadm.AlterConfig{{Name: "max.message.bytes", Value: &bytes}}, jobs)
+		s.Must(err)
+	}
+	limit("1000")
+	return func() { limit("100000") }
 }
 
 func endpointDown(s *stage) func() {

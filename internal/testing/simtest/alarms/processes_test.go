@@ -32,6 +32,7 @@ var processFaults = []struct {
 	{"relay down", outage("OutboxHasNoRelay OutboxRelayNotReady"), relayDown},
 	{"database down", outage("OutboxHasNoRelay OutboxRelayNotReady"), databaseDown},
 	{"refused row", raises("OutboxRowsRefused"), refusedRow},
+	{"wrong job name of relays", raises("OutboxNotMonitored"), wrongRelayJobName},
 }
 
 func TestAlarmsOfProcesses(t *testing.T) {
@@ -142,7 +143,9 @@ func (m *machine) watch(job, address string) {
 	transport := &http.Transport{}
 	m.t.Cleanup(transport.CloseIdleConnections)
 	target := alerttest.Target{Job: job, Instance: address, URL: "http://" + address + "/metrics", Via: transport}
-	m.monitor = alerttest.Start(m.t, alerttest.Config{Targets: []alerttest.Target{target}, Interval: time.Second, LongestWait: 20 * time.Second})
+	m.monitor = alerttest.Start(m.t, alerttest.Config{
+		Targets: []alerttest.Target{target}, OnlyOutbox: address == m.relayHTTP, Interval: time.Second, LongestWait: 20 * time.Second,
+	})
 }
 
 func manyOpenFiles(m *machine) func() {
@@ -202,6 +205,12 @@ func databaseDown(m *machine) func() {
 	m.startOutbox()
 	m.postgres.Kill()
 	return m.postgres.Restart
+}
+
+func wrongRelayJobName(m *machine) func() {
+	m.startOutbox()
+	m.monitor.RenameJob("fanfold-outbox", "relays")
+	return func() { m.monitor.RenameJob("fanfold-outbox", "fanfold-outbox") }
 }
 
 func refusedRow(m *machine) func() {

@@ -3,6 +3,7 @@
 package alarms
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509/pkix"
@@ -63,6 +64,8 @@ type stage struct {
 	certificate string // the file of the Kafka listeners. The other ports have another
 	tls         *tls.Config
 	web         *http.Transport
+
+	leaksConnections atomic.Bool // post opens a connection for each request, and leaves it open
 }
 
 // setup describes a cluster. The zero value is three nodes of this release that have had a backup.
@@ -71,6 +74,8 @@ type setup struct {
 	noBackup       bool
 	featureLevel   uint16 // the highest that the nodes offer at first; 0: all
 	maxConnections int    // 0: the default
+	maxOpenFiles   int    // limits the connections of all ports together; 0: no limit
+	job            string // the name of the scrape job; empty: the one that the rules expect
 	static         map[string]string
 }
 
@@ -98,7 +103,7 @@ func simulate(t *testing.T, setup setup, test func(*stage)) {
 		if !setup.noBackup {
 			s.backUp()
 		}
-		s.monitor = alerttest.Start(t, alerttest.Config{Targets: s.targets(), LongestWait: longestWait})
+		s.monitor = alerttest.Start(t, alerttest.Config{Targets: s.targets(cmp.Or(setup.job, "fanfold")), LongestWait: longestWait})
 		test(s)
 	})
 }
@@ -127,6 +132,7 @@ func (s *stage) config(t *testing.T, setup setup) simtest.Config {
 	cfg.Adjust = func(c *server.Config) {
 		c.Node.MaxOpenFiles = 1000
 		c.Broker.MaxConnections = setup.maxConnections
+		c.Broker.MaxOpenFiles = cmp.Or(setup.maxOpenFiles, c.Broker.MaxOpenFiles)
 		c.Broker.Authorizer = &acl.Policy{SuperUsers: map[principal.Principal]bool{principal.User("admin"): true}}
 		c.Broker.Listeners[0].Security = configs.Listener{Protocol: listener, Keystore: s.certificate, Mechanisms: []string{"SCRAM-SHA-256"}}
 		c.Broker.Listeners[0].Name = listener
@@ -177,10 +183,10 @@ func (s *stage) backUp() {
 	s.Must(err)
 }
 
-func (s *stage) targets() (all []alerttest.Target) {
+func (s *stage) targets(job string) (all []alerttest.Target) {
 	for id := range s.Nodes {
 		metrics := url.URL{Scheme: "https", User: url.UserPassword("admin", password), Host: s.address(id+1, simtest.HTTPPort), Path: "/metrics"}
-		all = append(all, alerttest.Target{Job: "fanfold", Instance: fmt.Sprint("node", id+1), URL: metrics.String(), Via: s.web})
+		all = append(all, alerttest.Target{Job: job, Instance: fmt.Sprint("node", id+1), URL: metrics.String(), Via: s.web})
 	}
 	return all
 }

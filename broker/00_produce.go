@@ -189,7 +189,11 @@ func (p *produceCall) handOut() {
 // refusal returns an error if nothing of the request can be accepted.
 func (p *produceCall) refusal() error {
 	switch p.request.Acks {
-	case partition.AcksNone, partition.AcksLeader, partition.AcksAll:
+	case partition.AcksNone: // its client would not learn of a refusal
+	case partition.AcksLeader, partition.AcksAll:
+		if !p.conn.buffered.admit(len(p.frame.Data)) {
+			return errWaitedTooLong
+		}
 	default:
 		return protocol.Errorf(kerr.InvalidRequiredAcks, "acks is %d; it must be -1 (all), 0 or 1", p.request.Acks)
 	}

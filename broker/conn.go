@@ -79,6 +79,7 @@ type conn struct {
 	sharer     shareSessionKey     // as the last ShareFetch named it
 	clientID   string              // of the last request
 	waited     time.Duration       // how long the current request has waited in awaitAcks, which no quota charges
+	buffered   bufferAge
 
 	draining   atomic.Bool               // read no more requests
 	held       atomic.Pointer[time.Time] // read none before this time; nil: at once
@@ -473,6 +474,7 @@ func (c *conn) readFrame(p []byte, b *budget.Budget) error {
 func (c *conn) awaitRoom() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	var began time.Time // of the wait
 	for (c.mu.calls >= c.srv.cfg.MaxPipelined || c.isWindowFull()) && !c.mu.closed {
 		if c.claimWriter() {
 			c.mu.Unlock()
@@ -480,7 +482,13 @@ func (c *conn) awaitRoom() error {
 			c.mu.Lock()
 			continue
 		}
+		if began.IsZero() {
+			began = time.Now()
+		}
 		c.changed.Wait()
+	}
+	if !began.IsZero() {
+		c.buffered.addWait(began)
 	}
 	if c.mu.closed {
 		return net.ErrClosed

@@ -439,6 +439,17 @@ func (r *testReplica) release() {
 	}
 }
 
+// releaseOldest appends the first batch that is held back, if there is one.
+func (r *testReplica) releaseOldest() {
+	r.mu.Lock()
+	oldest := r.mu.held[:min(1, len(r.mu.held))]
+	r.mu.held = r.mu.held[len(oldest):]
+	r.mu.Unlock()
+	for _, b := range oldest {
+		r.append(b)
+	}
+}
+
 func (r *testReplica) heldBatches() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -42,7 +42,7 @@ func (c *conn) dispatch(f *wire.Buffer, granted grant) error {
 		c.srv.release(&granted)
 		return refusal
 	}
-	if h.Key != apiVersionsKey && c.refusesRequests() { // ApiVersions identifies the command line
+	if h.Key != apiVersionsKey && c.refusesRequest(h.Key) { // ApiVersions identifies the command line
 		f.Free()
 		c.srv.release(&granted)
 		return net.ErrClosed

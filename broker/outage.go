@@ -8,13 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/traffic"
 	"github.com/fanfold/fanfold/protocol"
 )
 
 // Kafka's protocol has no way to say "ask another broker". librdkafka and the Java client keep asking the broker to
 // which they are connected, whatever it responds, and move on only when the connection ends. So a node that is out of
-// service closes the connection where it would otherwise respond that it knows no leader or coordinator. It still
-// serves the partitions that it can lead without the others, because it may be the last node. A node that has withdrawn
+// service closes the connection where it would otherwise respond that it knows no leader or coordinator. Unless it has
+// users, it still serves the partitions that it can lead without the others, because it may be the last node. A node that has withdrawn
 // knows that the others are working, and serves only the command line: its topics may have been deleted meanwhile.
 
 // commandLineSoftware is the name that Fanfold's command line gives in ApiVersions.
@@ -24,6 +25,7 @@ const commandLineSoftware = "fanfold"
 func (s *Server) followHealth() {
 	s.health = node.HealthOf(s.node.Core)
 	s.health.OnOutage(s.disconnectClients)
+	s.health.CountTraffic(traffic.Counters{Sent: s.metrics.bytesOut, Received: s.metrics.bytesIn})
 }
 
 // disconnectClients closes all connections, as the end of the process would. That ends requests which wait for
@@ -73,21 +75,38 @@ func (c *conn) askElsewhere() {
 	}
 }
 
-// refusesRequests closes the connection if the node serves this client nothing, and reports whether it did. While the
-// node's users are stale, even the command line needs a super user, because only those are not in the metadata's ACLs.
-func (c *conn) refusesRequests() bool {
+// refusesRequest closes the connection if the node does not serve this client such a request, and reports whether it did.
+func (c *conn) refusesRequest(key int16) bool {
 	health := c.srv.health
-	if !health.StaleAccess() {
-		return health.Withdrawn() && c.dismiss()
-	}
-	if c.dismiss() {
+	if (health.Withdrawn() || health.StaleAccess()) && c.dismiss() {
 		return true
 	}
-	if policy := c.srv.cfg.Authorizer; c.listener.ofGateway || c.loggedOut() || policy != nil && policy.SuperUsers[c.principal] {
+	// A node that is cut off cannot know whether its users are stale. They may still examine it, because it may be the
+	// last node, but they get no access to records.
+	if (health.StaleAccess() || health.CutOff() && accessesRecords(key)) && c.needsCurrentUsers() {
+		c.abort()
+		return true
+	}
+	return false
+}
+
+// needsCurrentUsers reports whether the metadata decides what this client may do. Super users are set on each node.
+func (c *conn) needsCurrentUsers() bool {
+	if c.listener.ofGateway || c.loggedOut() {
 		return false
 	}
-	c.abort()
-	return true
+	if policy := c.srv.cfg.Authorizer; policy != nil {
+		return !policy.SuperUsers[c.principal]
+	}
+	return c.listener.SASL()
+}
+
+func accessesRecords(key int16) bool {
+	switch kmsg.Key(key) {
+	case kmsg.Produce, kmsg.Fetch, kmsg.DeleteRecords, kmsg.ShareFetch, kmsg.ShareAcknowledge:
+		return true
+	}
+	return false
 }
 
 func (c *conn) dismiss() bool {

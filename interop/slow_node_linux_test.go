@@ -1,10 +1,13 @@
 package interop
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -56,6 +59,16 @@ var slowFaults = []struct {
 		}
 		return nil
 	}},
+	{"sends only 100 kB a second", "its network is slow", func(ctx context.Context, c *securedNodes) error {
+		if _, err := c.run(nodeIDs, "topic", "create", "bulk", "--partitions", "3"); err != nil {
+			return err
+		}
+		if err := c.network.Limit(slowNode, 100_000); err != nil {
+			return err
+		}
+		c.publishBulk(ctx, "bulk")
+		return nil
+	}},
 	{"certificate expires", "expired", func(_ context.Context, c *securedNodes) error {
 		authority, _, err := peertls.OpenAuthority(filepath.Dir(c.authority))
 		if err == nil {
@@ -63,6 +76,24 @@ var slowFaults = []struct {
 		}
 		return err
 	}},
+}
+
+// publishBulk sends 600 kB a second to a topic until ctx ends. It does not wait for responses, and ignores them.
+func (c *securedNodes) publishBulk(ctx context.Context, topic string) {
+	var publishes sync.WaitGroup
+	defer publishes.Wait()
+	url := "https://" + c.address(othersThan(slowNode)[0], httpPort) + "/v1/topics/" + topic + "/messages"
+	body := make([]byte, 120_000)
+	_, _ = rand.Read(body) // it never fails
+	for wait.For(ctx, 200*time.Millisecond) {
+		publishes.Go(func() {
+			req, _ := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body)) // the URL is valid
+			req.SetBasicAuth("admin", c.password)
+			if resp, err := c.transport.RoundTrip(req); err == nil {
+				resp.Body.Close()
+			}
+		})
+	}
 }
 
 // TestSlowNode gives one of three nodes a lasting fault, under the load of all kinds of clients. It logs when the

@@ -108,7 +108,7 @@ func TestNodeThatIsSlowMostOfTheTimeIsDemoted(t *testing.T) {
 func TestNodeWhoseConsumersFillItsWayOutIsNotSlow(t *testing.T) {
 	reports := map[int32]*Report{}
 	for id := range int32(3) {
-		reports[id] = &Report{Backlog: id == 0, Links: map[int32]Link{}}
+		reports[id] = &Report{Backlog: id == 0, SendsMuch: id == 0, Links: map[int32]Link{}}
 		for peer := range int32(3) {
 			link := Link{RoundTrip: time.Millisecond, Transfer: 10 * time.Millisecond}
 			if id == 0 {

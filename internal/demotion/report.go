@@ -9,7 +9,7 @@ import (
 // Report is what a node tells all others about itself, about once a second. Its numbers are big-endian, and its durations
 // are uint32 in milliseconds. A reader ignores whatever follows the links.
 //
-//	flags           uint8    1: Stopping; 2: RefusesClients; 4: Backlog
+//	flags           uint8    1: Stopping; 2: RefusesClients; 4: Backlog; 8: SendsMuch; 16: ReceivesMuch
 //	index, access   uint64 × 2
 //	sync, stall     duration × 2
 //	links           uint16, and then for each: node int32, round trip, transfer
@@ -18,8 +18,10 @@ type Report struct {
 	Stopping bool
 	// RefusesClients says that the node is out of service because its users are stale or its certificate has expired.
 	RefusesClients bool
-	// Backlog says that entries wait for one of the node's links. Only then do the nodes measure Link.Transfer.
+	// Backlog says that entries wait for one of the node's links. The nodes then measure Link.Transfer.
 	Backlog bool
+	// SendsMuch and ReceivesMuch say that the node's traffic in that direction is at least MuchTraffic.
+	SendsMuch, ReceivesMuch bool
 
 	// Index is that of the node's metadata, and Access is a checksum of the users, ACLs and keys in it.
 	Index, Access uint64
@@ -46,7 +48,9 @@ const (
 )
 
 // flags returns the fields in the order of their bits.
-func (r *Report) flags() []*bool { return []*bool{&r.Stopping, &r.RefusesClients, &r.Backlog} }
+func (r *Report) flags() []*bool {
+	return []*bool{&r.Stopping, &r.RefusesClients, &r.Backlog, &r.SendsMuch, &r.ReceivesMuch}
+}
 
 // Encode returns the report's bytes.
 func (r *Report) Encode() []byte {

@@ -11,6 +11,10 @@ const slowerBy = 5
 // BacklogFrom is how long a request must wait behind entries until its node reports a backlog.
 const BacklogFrom = 200 * time.Millisecond
 
+// MuchTraffic is the rate, in bytes a second, from which a link counts as busy instead of slow. A test transfer gets only
+// its share of a link that hundreds of clients use, and those clients would follow the leaderships to any other node.
+const MuchTraffic = 5 << 20
+
 // measures are the ways in which a node can be slow. The first one that applies is the cause, because a slow link also
 // delays small requests.
 //
@@ -23,7 +27,7 @@ var measures = []struct {
 }{
 	{SlowDisk, 200 * time.Millisecond, func(reports map[int32]*Report, node int32) time.Duration { return reports[node].Sync }},
 	{SlowProcess, 200 * time.Millisecond, func(reports map[int32]*Report, node int32) time.Duration { return reports[node].Stall }},
-	{SlowLink, time.Second, bestLink(func(l Link) time.Duration { return l.Transfer })},
+	{SlowLink, time.Second, transfer},
 	{SlowResponses, 200 * time.Millisecond, roundTrip},
 }
 
@@ -35,24 +39,35 @@ func roundTrip(reports map[int32]*Report, node int32) time.Duration {
 			return 0
 		}
 	}
-	return bestLink(func(l Link) time.Duration { return l.RoundTrip })(reports, node)
+	out, in := bestLinks(reports, node, func(l Link) time.Duration { return l.RoundTrip })
+	return min(out, in)
 }
 
-// bestLink returns a measure that is long only if all links of a node are slow, in both directions. So a slow node does not
-// make its peers look slow, and neither is a node slow whose consumers fill its way out.
-func bestLink(of func(Link) time.Duration) func(map[int32]*Report, int32) time.Duration {
-	return func(reports map[int32]*Report, node int32) time.Duration {
-		var all []time.Duration
-		for peer, report := range reports {
-			if link, measured := reports[node].Links[peer]; measured {
-				all = append(all, of(link))
-			}
-			if link, measured := report.Links[node]; measured {
-				all = append(all, of(link))
-			}
-		}
-		return shortest(all)
+// transfer returns the time of a test transfer in the slower of the directions in which the node is not busy.
+func transfer(reports map[int32]*Report, node int32) time.Duration {
+	out, in := bestLinks(reports, node, func(l Link) time.Duration { return l.Transfer })
+	if reports[node].SendsMuch {
+		out = 0
 	}
+	if reports[node].ReceivesMuch {
+		in = 0
+	}
+	return max(out, in)
+}
+
+// bestLinks returns the shortest time from a node to a peer, and from a peer to the node. So a slow node does not make
+// its peers look slow.
+func bestLinks(reports map[int32]*Report, node int32, of func(Link) time.Duration) (out, in time.Duration) {
+	var outs, ins []time.Duration
+	for peer, report := range reports {
+		if link, measured := reports[node].Links[peer]; measured {
+			outs = append(outs, of(link))
+		}
+		if link, measured := report.Links[node]; measured {
+			ins = append(ins, of(link))
+		}
+	}
+	return shortest(outs), shortest(ins)
 }
 
 func shortest(durations []time.Duration) time.Duration {

@@ -13,6 +13,7 @@ import (
 	"github.com/fanfold/fanfold/internal/errno"
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/raftextra"
+	"github.com/fanfold/fanfold/internal/traffic"
 	"github.com/fanfold/fanfold/internal/wait"
 )
 
@@ -193,6 +194,10 @@ func (h *Health) OutForCertificate() bool { return h != nil && h.state.Load().st
 // StaleAccess reports whether the node must not trust its users, ACLs and access keys. It is then also out of service.
 func (h *Health) StaleAccess() bool { return h != nil && h.state.Load().accessLag.isStale() }
 
+// CutOff reports whether the node is out of service because it reaches no majority. It would then not learn of a change
+// of users, ACLs or access keys.
+func (h *Health) CutOff() bool { return h != nil && h.state.Load().alone >= cutOffAfter }
+
 // DiskHangs reports whether the node's disk does not respond now.
 func (h *Health) DiskHangs() bool { return h != nil && h.state.Load().fault == raftextra.DiskHangs }
 
@@ -204,6 +209,13 @@ func (h *Health) OnOutage(f func(why error)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.onOutage = append(h.mu.onOutage, f)
+}
+
+// CountTraffic includes the connections of a listener in the node's traffic, which tells a busy link from a slow one.
+func (h *Health) CountTraffic(counters traffic.Counters) {
+	if h != nil {
+		h.node.reports.traffic.Add(counters)
+	}
 }
 
 // Stale reports whether the node's view of the cluster cannot be trusted.
@@ -259,6 +271,7 @@ func (n *Node) startHealth() {
 	h := &Health{node: n, raft: n.raft.Internal(), metadata: n.metadata.Internal()}
 	h.state.Store(&healthState{})
 	n.health.Store(h)
+	n.reports.traffic.Add(n.mesh.Traffic()...)
 	n.done.Go(func() { h.probe.run(n.running, n) })
 	n.done.Go(func() { h.run(n.running) })
 	n.done.Go(func() { h.watchCertificates(n.running) })

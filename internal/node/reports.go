@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/demotion"
+	"github.com/fanfold/fanfold/internal/traffic"
 	"github.com/fanfold/fanfold/internal/wait"
 	"github.com/fanfold/fanfold/replication/peer"
 )
@@ -21,6 +23,7 @@ const reportLasts = 20 * time.Second
 type reports struct {
 	sync     demotion.Meter // of the disk probe
 	stall    demotion.Meter // of how late a timer fires
+	traffic  traffic.Meter  // with peers and Kafka clients; that of other clients does not move with leaderships
 	stopping atomic.Bool
 
 	links map[int32]*linkMeters // only runReports uses it
@@ -113,11 +116,11 @@ func (n *Node) sendReports(h *Health) {
 	report := n.measure(image, h)
 	n.reports.hear(n.opts.NodeID, report)
 	encoded := report.Encode()
-	hasBacklog := false
-	for _, member := range image.Nodes() {
+	suspectsLinks := slices.ContainsFunc(image.Nodes(), func(member *cluster.Node) bool {
+		// A backlog also ends because its node has been demoted. Only a test transfer shows that the link has recovered.
 		heard := n.reports.of(member.ID)
-		hasBacklog = hasBacklog || heard != nil && heard.Backlog
-	}
+		return heard != nil && (heard.Backlog || demotion.Of(image, member.ID).Cause == demotion.SlowLink)
+	})
 	for id, link := range n.reports.links {
 		now := time.Now()
 		if link.roundTrip.Begin(now, nil) {
@@ -126,7 +129,7 @@ func (n *Node) sendReports(h *Health) {
 		if link.backlog.Begin(now, nil) {
 			n.timeRequests(&link.backlog, id, peer.Bulk, peer.Frame{Kind: peer.Probe}, 1)
 		}
-		if !hasBacklog {
+		if !suspectsLinks {
 			link.transfer.Forget()
 		} else if link.transfer.Begin(now, restAfterTransfer) {
 			n.timeRequests(&link.transfer, id, peer.Catchup, peer.Frame{Kind: peer.Probe, Head: transferPart[:]}, demotion.TransferBytes/len(transferPart))
@@ -144,8 +147,10 @@ func restAfterTransfer(took time.Duration) time.Duration { return max(5*time.Sec
 func (n *Node) measure(image *cluster.Image, h *Health) *demotion.Report {
 	now := time.Now()
 	access := h.access.of(image)
+	rates := n.reports.traffic.Read(now)
 	report := &demotion.Report{
 		Stopping: n.reports.stopping.Load(), RefusesClients: h.refusesClients(), Index: access.index, Access: access.sum,
+		SendsMuch: rates.Sent >= demotion.MuchTraffic, ReceivesMuch: rates.Received >= demotion.MuchTraffic,
 		Sync: n.reports.sync.Read(now), Stall: n.reports.stall.Read(now), Links: map[int32]demotion.Link{},
 	}
 	links := map[int32]*linkMeters{}

@@ -4,6 +4,8 @@ import (
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fanfold/fanfold/internal/traffic"
 )
 
 // metrics has what a Mesh counts, by lane. The last entry is for connections that exist for
@@ -50,6 +52,16 @@ func newMetrics(reg prometheus.Registerer, m *Mesh) *metrics {
 		reg.MustRegister(collectors...)
 	}
 	return v
+}
+
+// Traffic returns the counters of each lane's bytes.
+// It is not for use outside this module, and may change in any release.
+func (m *Mesh) Traffic() []traffic.Counters {
+	counters := make([]traffic.Counters, lanes)
+	for l := range counters {
+		counters[l] = traffic.Counters{Sent: m.metrics.bytesSent[l], Received: m.metrics.bytesReceived[l]}
+	}
+	return counters
 }
 
 // brokenLinks is a metric with a series for each peer.

@@ -66,6 +66,11 @@ func (n *Network) Block(from, to int32, blocked bool) {
 	}
 }
 
+// Limit lets a host send only so many bytes a second, until the test ends.
+func (n *Network) Limit(host int32, speed int) error {
+	return ip(fmt.Sprintf("netns exec %s tc qdisc add dev eth0 root tbf rate %dbps burst 32kb latency 200ms", n.namespace(host), speed))
+}
+
 func (n *Network) namespace(host int32) string { return fmt.Sprintf("%sn%d", n.prefix, host) }
 
 func mac(host int32) string { return fmt.Sprintf("02:00:00:00:00:%02x", host) }

@@ -23,8 +23,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/internal/admin"
+	"github.com/fanfold/fanfold/internal/auth/acl"
+	"github.com/fanfold/fanfold/internal/auth/principal"
 	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/node"
+	"github.com/fanfold/fanfold/internal/server"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/httpwire"
@@ -63,8 +66,12 @@ func TestSickNodeAmongOtherFaults(t *testing.T) {
 func withHealthyCluster(t *testing.T, test func(c amqpCluster)) { withHealthyNodes(t, 3, test) }
 
 func withHealthyNodes(t *testing.T, nodes int, test func(c amqpCluster)) {
+	withHealthy(t, Config{Seed: 1, Nodes: nodes, AMQP: true, HTTP: true}, test)
+}
+
+func withHealthy(t *testing.T, cfg Config, test func(c amqpCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := amqpCluster{t: t, Cluster: New(Config{Seed: 1, Nodes: nodes, AMQP: true, HTTP: true})}
+		c := amqpCluster{t: t, Cluster: New(cfg)}
 		t.Cleanup(func() {
 			c.must(c.Heal())
 			c.must(c.Close())
@@ -494,6 +501,48 @@ func TestNodeWithStaleUsersServesNobody(t *testing.T) {
 				c.heal()
 				c.pass(time.Minute)
 				c.must(c.Node(3).Local().Ready())
+			})
+		})
+	}
+}
+
+// A node that is cut off would not learn that a user has been deleted.
+func TestCutOffNodeServesRecordsOnlyIfNoPermissionCanHaveChanged(t *testing.T) {
+	for name, setup := range map[string]struct {
+		policy *acl.Policy
+		serves bool
+	}{
+		"without ACLs":  {nil, true},
+		"super user":    {&acl.Policy{SuperUsers: map[principal.Principal]bool{principal.Anonymous: true}}, true},
+		"ordinary user": {&acl.Policy{AllowUncovered: true}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := Config{Seed: 1, Nodes: 3, AMQP: true, HTTP: true, Adjust: func(c *server.Config) { c.Broker.Authorizer = setup.policy }}
+			withHealthy(t, cfg, func(c amqpCluster) {
+				c.createOn("alone", 3)
+				fetch := kmsg.NewPtrFetchRequest()
+				partition := kmsg.NewFetchRequestTopicPartition()
+				id := c.Node(3).Local().Image().Topic("alone").ID
+				fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "alone", TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+				serves := func(software string) bool {
+					resp, err := c.ask(3, software, fetch)
+					return err == nil && resp.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode == 0
+				}
+				c.isolate(c.Node(3))
+				c.pass(sickAfter)
+				for _, software := range []string{"apache-kafka-java", "fanfold"} {
+					if serves(software) != setup.serves {
+						c.t.Errorf("%s is served: %t", software, !setup.serves)
+					}
+				}
+				if status := c.status(3); !namesProblem(status, c.Node(3), "cannot reach a majority") {
+					c.t.Errorf("the problems are %v", status.Problems)
+				}
+				c.heal()
+				c.pass(sickAfter)
+				if !serves("apache-kafka-java") {
+					c.t.Error("the node does not serve after its return")
+				}
 			})
 		})
 	}

@@ -22,6 +22,16 @@ type Slowness struct {
 var Slownesses = []Slowness{
 	{"slow disk", "its disk is slow", func(_ context.Context, _ *Cluster, n *Node) { n.disk.Slow(500 * time.Millisecond) }},
 	{"thin link", "its network is slow", func(_ context.Context, c *Cluster, n *Node) { c.limit(n, 30_000) }},
+	{"thin way out", "its network is slow", func(_ context.Context, c *Cluster, n *Node) {
+		for _, other := range c.nodes {
+			c.Net.Limit(n.host, other.host, 30_000)
+		}
+	}},
+	{"thin way in", "its network is slow", func(_ context.Context, c *Cluster, n *Node) {
+		for _, other := range c.nodes {
+			c.Net.Limit(other.host, n.host, 30_000)
+		}
+	}},
 	{"late responses", "it responds slowly", func(_ context.Context, c *Cluster, n *Node) { c.delay(n, 150*time.Millisecond) }},
 	{"flapping", "repeatedly been unreachable", func(ctx context.Context, c *Cluster, n *Node) {
 		for ctx.Err() == nil {

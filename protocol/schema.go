@@ -48,7 +48,7 @@ var requestSchemas = []requestSchema{
 		include_topic_authorized_operations:bool@8+ #10000:all_topics:int8`},
 	{8, 1, 10, 8, "OffsetCommit", `group_id:string generation_id:int32 member_id:string group_instance_id:?string@7+
 		retention_time_ms:int64@2-4 topics:[name:string@-9 topic_id:uuid@10+
-		partitions:[index:int32 committed_offset:int64 commit_timestamp:int64@-1 committed_leader_epoch:int32@6+ metadata:?string]] #10031:mirror:int8`},
+		partitions:[index:int32 committed_offset:int64 commit_timestamp:int64@-1 committed_leader_epoch:int32@6+ metadata:?string]] #10000:reset:int8 #10031:mirror:int8`},
 	{9, 1, 10, 6, "OffsetFetch", `group_id:string@-7 topics:[name:string partitions:[int32]]@-7
 		groups:[group_id:string member_id:?string@9+ member_epoch:int32@9+
 			topics:[name:string@-9 topic_id:uuid@10+ partitions:[int32]]]@8+ require_stable:bool@7+`},

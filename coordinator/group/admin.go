@@ -146,6 +146,7 @@ func (m *Machine) deleteGroups(req *Request, body *kmsg.DeleteGroupsRequest) {
 
 // deleteGroup deletes a group that has neither members nor offsets.
 func (m *Machine) deleteGroup(g *group) {
+	m.dropKnownTopics(g)
 	if g.classic != nil {
 		m.classicTombstones(g)
 	}

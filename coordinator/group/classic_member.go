@@ -106,6 +106,7 @@ func (m *Machine) leaderSync(now time.Time, g *group, leader *classicMember, bod
 	m.syncedMaybe(g)
 	m.rebalances++
 	m.saveClassic(g)
+	m.rememberTopics(now, g)
 	for _, id := range c.ids() {
 		if m.answerSync(c.members[id], 0, c) {
 			m.keepSession(now, g, c.members[id])

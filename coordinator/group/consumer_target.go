@@ -82,6 +82,7 @@ func (m *Machine) assign(now time.Time, g *group) {
 	c.assignmentEpoch, c.assignedMillis = c.epoch, now.UnixMilli()
 	m.recordTargetEpoch(g)
 	m.consumers.rebalances++
+	m.rememberTopics(now, g)
 }
 
 // assignmentSpec describes the group to the assignor. It also returns the topics and members in

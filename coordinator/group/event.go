@@ -167,6 +167,9 @@ type Config struct {
 	// IsMirror reports whether a topic is a mirror. Its offsets do not expire, so that a group which has moved here
 	// stays known. It may be nil.
 	IsMirror func(topic string) bool
+	// RecordsUsage reports whether the log may hold the topics of a group, and mark an offset as an operator's reset.
+	// Kafka stores neither. nil means that it may not.
+	RecordsUsage func() bool
 }
 
 // GroupConfig are a group's own configs.

@@ -22,6 +22,9 @@ func (m *Machine) expireOffsets(now time.Time) {
 	before := len(m.out.Records)
 	for len(m.expiring) > 0 && len(m.out.Records)-before < expireStep {
 		if g := m.groups[m.expiring[0]]; g != nil {
+			if g.knownTopics == nil { // it may have had no rebalance since the feature level rose
+				m.rememberTopics(now, g)
+			}
 			m.expireGroup(now, g)
 		}
 		m.expiring = m.expiring[1:]

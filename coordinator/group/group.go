@@ -17,6 +17,8 @@ type group struct {
 	share    *shareGroup
 
 	pendingOffsets int // of open transactions
+	// knownTopics are the topics that a consumer group reads, in order. They outlast its members. nil: not recorded.
+	knownTopics []string
 }
 
 // Kinds of group, as ListGroups names them.
@@ -76,7 +78,7 @@ func (m *Machine) forget(g *group) {
 	if c := g.classic; c != nil && !c.saved && c.state == classicEmpty && len(c.pending) == 0 {
 		g.classic = nil
 	}
-	if g.classic == nil && g.consumer == nil && g.share == nil && g.offsets.count+g.pendingOffsets == 0 {
+	if g.classic == nil && g.consumer == nil && g.share == nil && g.knownTopics == nil && g.offsets.count+g.pendingOffsets == 0 {
 		m.drop(g)
 	}
 }

@@ -103,6 +103,7 @@ func (m *Machine) Activate(now time.Time) Effects {
 		if g.share != nil {
 			m.shareActivate(now, g)
 		}
+		m.rememberTopics(now, g)
 	}
 	m.timers.set(timerKey{kind: offsetsTimer}, now.Add(m.cfg.OffsetsCheckInterval), m.expireOffsets)
 	return m.out

@@ -29,6 +29,7 @@ type committed struct {
 	topic       [16]byte // the topic's id; zero: not known
 	logEpoch    int32    // the partition's leader epoch at the commit, or at the last check; 0: not known
 	copied      bool     // a mirror has brought it from another cluster
+	reset       bool     // an operator has set it
 }
 
 // none is the answer if nothing is committed.
@@ -98,7 +99,7 @@ func (m *Machine) setOffset(g *group, topic string, c committed) {
 // previousOf returns the value of previous for the commit that replaces c.
 func (c *committed) previousOf(next *committed) int64 {
 	switch {
-	case c.copied || next.copied: // a mirror is no reader
+	case c.copied || next.copied, c.reset || next.reset: // neither a mirror nor an operator is a reader
 		return 0
 	case c.at == next.at: // the same commit is written again
 		return c.previous
@@ -191,6 +192,7 @@ func (m *Machine) recordOffset(g *group, topic string, c committed, of *Producer
 		TopicID:      c.topic,
 		LogEpoch:     c.logEpoch,
 		Copied:       c.copied,
+		Reset:        c.reset && m.recordsUsage(),
 	}
 	buf := make([]byte, 0, offsetRecordBytes+logEpochBytes+len(g.id)+len(topic)+len(c.metadata))
 	k := key.Append(buf)

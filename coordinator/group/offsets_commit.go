@@ -10,6 +10,7 @@ import (
 
 	"github.com/fanfold/fanfold/coordinator/stored"
 	"github.com/fanfold/fanfold/internal/formats/mirrorwire"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 )
 
 // OffsetCommit 2-10: until 4 a request has a retention of its own, 6 has leader
@@ -214,6 +215,7 @@ func (m *Machine) commitPartition(now time.Time, g *group, topic Topic, p *kmsg.
 		topic:       topic.ID,
 		logEpoch:    m.logEpochAtCommit(g, topic, p.Partition),
 		copied:      mirrorwire.IsCopy(&body.UnknownTags),
+		reset:       queuewire.IsReset(&body.UnknownTags),
 	}
 	if p.Metadata != nil {
 		c.metadata = *p.Metadata

@@ -17,6 +17,9 @@ func (m *Machine) Replay(key, value []byte, at time.Time) error {
 	parsed, err := stored.ParseKey(key)
 	if err != nil {
 		if unknown := (*stored.UnknownTypeError)(nil); errors.As(err, &unknown) {
+			if unknown.Type == typeKnownTopics {
+				return m.replayKnownTopics(key, value)
+			}
 			return nil
 		}
 		return fmt.Errorf("replay record: %w", err)
@@ -67,6 +70,7 @@ func committedFrom(partition int32, value []byte) (committed, error) {
 		topic:       v.TopicID,
 		logEpoch:    v.LogEpoch,
 		copied:      v.Copied,
+		reset:       v.Reset,
 	}, err
 }
 

@@ -29,7 +29,7 @@ var simChecks = []func(w *world, g *group){checkClassic}
 
 // simDurable are what is in the records of a group that is in rest; "" where
 // it is not. Of equal logs they must be equal.
-var simDurable = []func(g *group) string{classicDurable, offsetsDurable}
+var simDurable = []func(g *group) string{classicDurable, offsetsDurable, func(g *group) string { return fmt.Sprint(g.knownTopics) }}
 
 // actor is one who sends requests.
 type actor interface{ act() }
@@ -157,6 +157,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		epochs:   map[*consumerGroup]int32{},
 		answered: map[string]int{},
 	}
+	w.cfg.RecordsUsage = func() bool { return true }
 	w.cfg.OffsetsRetention = 400 * 24 * time.Hour // longer than a run
 	w.cfg.MaxSize = 3 + w.rand.IntN(6)
 	w.cfg.ConsumerAssignmentInterval = time.Duration(w.rand.IntN(2)) * time.Second

@@ -45,6 +45,8 @@ type OffsetInfo struct {
 	// Unchecked says that the log may have lost records below the offset, and has other
 	// records there now. See [Machine.CheckOffsets].
 	Unchecked bool
+	// Unsubscribed says that the group no longer reads the topic, so that the offset only waits for its expiry.
+	Unsubscribed bool
 }
 
 // Offsets yields all committed offsets of topics that exist, in no order.
@@ -57,7 +59,7 @@ func (m *Machine) Offsets(yield func(OffsetInfo) bool) {
 			}
 			for i := range t.partitions {
 				c := &t.partitions[i]
-				if c.is(topic.ID) && !yield(OffsetInfo{id, name, c.partition, c.offset, time.UnixMilli(c.at), m.awaitsCheck(topic.ID, c)}) {
+				if c.is(topic.ID) && !yield(OffsetInfo{id, name, c.partition, c.offset, time.UnixMilli(c.at), m.awaitsCheck(topic.ID, c), !m.reads(g, name, c)}) {
 					return
 				}
 			}

@@ -26,6 +26,7 @@ const (
 	rejoinTimer                     // a classic member of a consumer group that is to join again
 	syncTimer                       // one that is to send SyncGroup
 	recordTimer                     // a classic group whose removed members are to be recorded
+	topicsTimer                     // a consumer group's topics to which no member subscribes
 )
 
 // timers is a heap of timers. Postponing one, as each heartbeat does, costs only a map lookup: its

@@ -8,18 +8,17 @@ import (
 	"github.com/fanfold/fanfold/coordinator/stored"
 )
 
-// Usage is what a group reads. If it has members, topics to which none of them subscribes
-// are left out.
+// Usage is what a group reads. Topics to which it no longer subscribes are left out.
 type Usage struct {
 	GroupInfo
 	Offsets []OffsetInfo                  // committed offsets, by topic
 	Begun   []stored.ShareTopicPartitions // what a share group has begun with
-	// Subscribed has the topics of a consumer group's members, in no order.
+	// Subscribed has the topics of a consumer group's members, or of its last ones if it has none, in no order.
 	Subscribed []string
 	Others     []stored.ShareTopicPartitions // what is left out of Begun
 	// CommittedAlone is when an offset was committed for the last time but one, if the group has had no members since.
 	// Otherwise it is zero. Repeated commits without members come from a reader that assigns its partitions, whereas a
-	// single one may be an operator's reset.
+	// single one may come from Kafka's tools. Resets that are marked as such never count.
 	CommittedAlone time.Time
 }
 
@@ -41,23 +40,13 @@ func (m *Machine) Usages(yield func(Usage) bool) {
 					u.Others = append(u.Others, g.share.read[id])
 				}
 			}
-		} else if info.Members > 0 {
-			if g.consumer != nil {
-				u.Subscribed = slices.Collect(maps.Keys(g.consumer.subscribed))
-			} else if g.classic != nil {
-				u.Subscribed = slices.Collect(maps.Keys(g.classic.subscribed))
-			}
-			subscribed := map[string]bool{}
-			u.Offsets = slices.DeleteFunc(u.Offsets, func(o OffsetInfo) bool {
-				reads, known := subscribed[o.Topic]
-				if !known {
-					reads = m.subscribes(g, o.Topic)
-					subscribed[o.Topic] = reads
-				}
-				return !reads
-			})
 		} else {
-			u.CommittedAlone = g.committedAlone()
+			u.Offsets = slices.DeleteFunc(u.Offsets, func(o OffsetInfo) bool { return o.Unsubscribed })
+			u.Subscribed = g.subscriptions()
+			if info.Members == 0 {
+				u.Subscribed = slices.Clone(g.knownTopics)
+				u.CommittedAlone = g.committedAlone()
+			}
 		}
 		if !yield(u) {
 			return

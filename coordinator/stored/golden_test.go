@@ -72,13 +72,13 @@ func goldenKeys() []record {
 func goldenOffsets() []record {
 	const offset, at, expire = 4000000001, 1790000000123, 1790000999999
 	return []record{
-		{"OffsetCommitValue/legacy/0", OffsetCommitValue{offset, -1, "café", at, -1, [16]byte{}, 0, false}, true},
-		{"OffsetCommitValue/0", OffsetCommitValue{offset, -1, "café", at, -1, [16]byte{}, 0, false}, true},
-		{"OffsetCommitValue/1", OffsetCommitValue{offset, -1, "café", at, expire, [16]byte{}, 0, false}, false},
-		{"OffsetCommitValue/2", OffsetCommitValue{offset, -1, "café", at, -1, [16]byte{}, 0, false}, true},
-		{"OffsetCommitValue/3", OffsetCommitValue{offset, 12, "café", at, -1, [16]byte{}, 0, false}, true},
-		{"OffsetCommitValue/4", OffsetCommitValue{offset, 12, "café", at, -1, topic1, 0, false}, false},
-		{"OffsetCommitValue/plain/4", OffsetCommitValue{0, -1, "", 1, -1, [16]byte{}, 0, false}, false},
+		{"OffsetCommitValue/legacy/0", OffsetCommitValue{offset, -1, "café", at, -1, [16]byte{}, 0, false, false}, true},
+		{"OffsetCommitValue/0", OffsetCommitValue{offset, -1, "café", at, -1, [16]byte{}, 0, false, false}, true},
+		{"OffsetCommitValue/1", OffsetCommitValue{offset, -1, "café", at, expire, [16]byte{}, 0, false, false}, false},
+		{"OffsetCommitValue/2", OffsetCommitValue{offset, -1, "café", at, -1, [16]byte{}, 0, false, false}, true},
+		{"OffsetCommitValue/3", OffsetCommitValue{offset, 12, "café", at, -1, [16]byte{}, 0, false, false}, true},
+		{"OffsetCommitValue/4", OffsetCommitValue{offset, 12, "café", at, -1, topic1, 0, false, false}, false},
+		{"OffsetCommitValue/plain/4", OffsetCommitValue{0, -1, "", 1, -1, [16]byte{}, 0, false, false}, false},
 	}
 }
 

@@ -13,12 +13,15 @@ type OffsetCommitValue struct {
 	LogEpoch int32
 	// Copied says that a mirror has brought the offset from another cluster. Kafka does not have it.
 	Copied bool
+	// Reset says that an operator has set the offset, and not a consumer. Kafka does not have it.
+	Reset bool
 }
 
 // These are far above the tags that Kafka uses.
 const (
 	tagLogEpoch = 10000
 	tagCopied   = 10001 // it has no bytes
+	tagReset    = 10002 // it has no bytes
 )
 
 // Append appends the value's bytes to dst.
@@ -33,7 +36,7 @@ func (v OffsetCommitValue) Append(dst []byte) []byte {
 	w.int64(v.CommitMillis)
 	// It does without writer.tagged, which allocates: this is the most frequent record by far.
 	hasID, tags := v.TopicID != [16]byte{}, 0
-	for _, has := range [...]bool{hasID, v.LogEpoch != 0, v.Copied} {
+	for _, has := range [...]bool{hasID, v.LogEpoch != 0, v.Copied, v.Reset} {
 		if has {
 			tags++
 		}
@@ -51,6 +54,10 @@ func (v OffsetCommitValue) Append(dst []byte) []byte {
 	}
 	if v.Copied {
 		w.uvarint(tagCopied)
+		w.uvarint(0)
+	}
+	if v.Reset {
+		w.uvarint(tagReset)
 		w.uvarint(0)
 	}
 	return w.buf
@@ -86,6 +93,8 @@ func ParseOffsetCommitValue(value []byte) (OffsetCommitValue, error) {
 			v.LogEpoch = r.int32("logEpoch")
 		case tagCopied:
 			v.Copied = true
+		case tagReset:
+			v.Reset = true
 		default:
 			return false
 		}

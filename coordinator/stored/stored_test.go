@@ -178,7 +178,7 @@ func FuzzParseValue(f *testing.F) {
 
 func BenchmarkOffsetCommit(b *testing.B) {
 	k := OffsetCommitKey{"readers-of-orders", "orders", 7}
-	v := OffsetCommitValue{4000000001, 12, "", 1790000000123, -1, topic1, 0, false}
+	v := OffsetCommitValue{4000000001, 12, "", 1790000000123, -1, topic1, 0, false, false}
 	key, value := k.Append(nil), v.Append(nil)
 	b.Run("append", func(b *testing.B) {
 		b.ReportAllocs()

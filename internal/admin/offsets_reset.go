@@ -11,7 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -129,7 +131,7 @@ func commitReset(ctx context.Context, c *Client, result *ResetResult) (Failures,
 	if len(offsets) == 0 {
 		return failures, nil
 	}
-	responses, err := c.Admin.CommitOffsets(ctx, result.Group, offsets)
+	responses, err := commitAsReset(ctx, c, result.Group, offsets)
 	if err != nil {
 		return failures, c.Explain(ctx, fmt.Sprintf("commit offsets of group %q", result.Group), err)
 	}
@@ -147,6 +149,43 @@ func commitReset(ctx context.Context, c *Client, result *ResetResult) (Failures,
 			GroupError(result.Group, cmp.Or(answer.Err, errors.New("it is missing from the broker's response")), "")))
 	}
 	return failures, nil
+}
+
+// commitAsReset is like kadm's CommitOffsets, which cannot mark its request as an operator's.
+func commitAsReset(ctx context.Context, c *Client, group string, offsets kadm.Offsets) (kadm.OffsetResponses, error) {
+	topics, err := c.Admin.ListTopicsWithInternal(ctx, offsets.TopicsSet().Topics()...)
+	if err != nil {
+		return nil, err
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = group
+	queuewire.SetReset(&req.UnknownTags)
+	for topic, partitions := range offsets {
+		t := kmsg.OffsetCommitRequestTopic{Topic: topic, TopicID: topics[topic].ID}
+		for _, o := range partitions {
+			t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{
+				Partition: o.Partition, Offset: o.At, LeaderEpoch: o.LeaderEpoch, Metadata: &o.Metadata,
+			})
+		}
+		req.Topics = append(req.Topics, t)
+	}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	responses := kadm.OffsetResponses{}
+	for _, t := range resp.Topics {
+		name := t.Topic
+		for _, asked := range req.Topics {
+			if name == "" && asked.TopicID == t.TopicID { // from version 10 on, a response has only ids
+				name = asked.Topic
+			}
+		}
+		for _, p := range t.Partitions {
+			responses.Add(kadm.OffsetResponse{Offset: kadm.Offset{Topic: name, Partition: p.Partition}, Err: kerr.ErrorForCode(p.ErrorCode)})
+		}
+	}
+	return responses, nil
 }
 
 // planReset finds the partitions whose offsets are to be moved, and where to.

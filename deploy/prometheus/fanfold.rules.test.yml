@@ -221,6 +221,20 @@ tests:
           - {labels: '{alertname="FanfoldClusterDown", cluster="production"}', value: 1}
           - {labels: '{alertname="FanfoldPartitionsWithoutLeader", cluster="production"}', value: 1}
 
+  - name: one service has spare workers, and another has far too many
+    interval: 1m
+    input_series:
+      - {series: 'fanfold_group_state{job="fanfold", instance="a", group="spare", type="share", state="idle"}', values: "1x20"}
+      - {series: 'fanfold_group_consumers{job="fanfold", instance="a", group="spare", type="share"}', values: "12x20"}
+      - {series: 'fanfold_group_consumers_needed{job="fanfold", instance="a", group="spare", type="share"}', values: "1x20"}
+      - {series: 'fanfold_group_state{job="fanfold", instance="a", group="many", type="share", state="idle"}', values: "1x20"}
+      - {series: 'fanfold_group_consumers{job="fanfold", instance="a", group="many", type="share"}', values: "50x20"}
+      - {series: 'fanfold_group_consumers_needed{job="fanfold", instance="a", group="many", type="share"}', values: "1x20"}
+    promql_expr_test:
+      - expr: 'count by (alertname, group) (ALERTS{alertstate="pending"})'
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="FanfoldTooManyConsumers", group="many"}', value: 1}]
+
   - name: one queue is catching up, and another is falling behind
     interval: 1m
     input_series:
@@ -270,7 +284,8 @@ tests:
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="h", type="share", state="nobody"}', values: "1x400"}
       - {series: 'fanfold_group_state{job="fanfold", instance="a", group="i", type="share", state="stuck"}', values: "1x400"}
       - {series: 'fanfold_queue_stalled{job="fanfold", instance="a", group="k", topic="t"}', values: "1x400"}
-      - {series: 'fanfold_group_state{job="fanfold", instance="a", group="j", type="share", state="idle"}', values: "1x400"}
+      - {series: 'fanfold_fetch_deleted_records_total{job="fanfold", instance="a"}', values: "0+1x400"}
+      - {series: 'fanfold_share_deleted_total{job="fanfold", instance="a", group="k", topic="t"}', values: "0+1x400"}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 390m
@@ -299,6 +314,7 @@ tests:
           - {labels: '{alertname="FanfoldNoConsumers"}', value: 1}
           - {labels: '{alertname="FanfoldConsumersStuck"}', value: 1}
           - {labels: '{alertname="FanfoldQueueStalled"}', value: 1}
-          - {labels: '{alertname="FanfoldTooManyConsumers"}', value: 1}
+          - {labels: '{alertname="FanfoldUnreadRecordsDeleted"}', value: 1}
+          - {labels: '{alertname="FanfoldUnfinishedJobsDeleted"}', value: 1}
           - {labels: '{alertname="FanfoldGroupNotCommitting"}', value: 1}
           - {labels: '{alertname="FanfoldGroupLagUnknown"}', value: 1}

@@ -221,7 +221,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Group {{ $labels.consumergroup }} has left records of {{ $labels.topic }} unread for {{ $value | humanizeDuration }}"
-          description: "fanfold group describe lists the partitions and their consumers."
+          description: "This is normal between the runs of a periodic job, so exclude such groups from this rule. Otherwise, fanfold group describe lists the partitions and their consumers."
 
       - alert: FanfoldWorkWithoutRight
         expr: max by (job, cluster, namespace, kind) (fanfold_work_without_right{job="fanfold"}) > 0
@@ -315,13 +315,18 @@ groups:
           summary: "Group {{ $labels.group }} has too few consumers"
           description: "fanfold group advise {{ $labels.group }} shows how many it needs."
 
+      # A worker that cron starts is rarely seen, but each of its runs begins the wait again.
       - alert: FanfoldNoConsumers
-        expr: max by (job, cluster, namespace, group) (fanfold_group_state{job="fanfold", state="nobody", type="share"}) > 0
-        for: 10m
+        expr: |
+          max by (job, cluster, namespace, group) (
+            fanfold_group_state{job="fanfold", state="nobody", type="share"}
+            unless ignoring (state) fanfold_group_processed_per_second{job="fanfold"} > 0
+          ) > 0
+        for: 30m
         labels: {severity: ticket}
         annotations:
           summary: "Records wait for group {{ $labels.group }}, and nobody works on them"
-          description: "Start consumers: fanfold group advise {{ $labels.group }} shows how many."
+          description: "This is normal if its workers run less often than every 30 minutes, or if its jobs are meant to expire. Otherwise start workers: fanfold group advise {{ $labels.group }} shows how many."
 
       - alert: FanfoldConsumersStuck
         expr: max by (job, cluster, namespace, group, state) (fanfold_group_state{job="fanfold", state=~"stuck|poison"}) > 0
@@ -329,7 +334,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The consumers of group {{ $labels.group }} are making no progress ({{ $labels.state }})"
-          description: "More of them do not help. See their logs, and: fanfold group advise {{ $labels.group }}"
+          description: "A consumer group that commits less often than every 15 minutes looks the same. Otherwise, more consumers do not help. See their logs, and: fanfold group advise {{ $labels.group }}"
 
       - alert: FanfoldQueueStalled
         expr: max by (job, cluster, namespace, group, topic) (fanfold_queue_stalled{job="fanfold"}) > 0
@@ -378,13 +383,18 @@ groups:
           summary: "{{ $labels.topic }} has new dead letters"
           description: "To find their queue, run: fanfold queue list"
 
+      # Spare workers are normal, also for a whole weekend, so only a large and lasting surplus is reported.
       - alert: FanfoldTooManyConsumers
-        expr: max by (job, cluster, namespace, group) (fanfold_group_state{job="fanfold", state="idle"}) > 0
-        for: 6h
+        expr: |
+          max by (job, cluster, namespace, group) (
+            fanfold_group_state{job="fanfold", state="idle"}
+            and ignoring (state) fanfold_group_consumers{job="fanfold"} > 20 + 2 * fanfold_group_consumers_needed{job="fanfold"}
+          ) > 0
+        for: 3d
         labels: {severity: ticket}
         annotations:
-          summary: "Group {{ $labels.group }} has more consumers than it needs"
-          description: "fanfold group advise {{ $labels.group }} shows how many are enough."
+          summary: "Group {{ $labels.group }} has far more consumers than it needs"
+          description: "This is harmless if they are a reserve for peaks. fanfold group advise {{ $labels.group }} shows how many are enough."
 
       # Such a group has no lag, so FanfoldGroupBehind cannot fire. Exclude groups that are meant not to commit.
       - alert: FanfoldGroupNotCommitting
@@ -393,7 +403,21 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Group {{ $labels.group }} has never committed an offset in {{ $value }} partitions that have new records"
-          description: "Its consumers may hang at their first record. fanfold group describe {{ $labels.group }} lists them."
+          description: "Unless its consumers are meant not to commit, they may hang at their first record. fanfold group describe {{ $labels.group }} lists them."
+
+      - alert: FanfoldUnreadRecordsDeleted
+        expr: sum by (job, cluster, namespace) (increase(fanfold_fetch_deleted_records_total{job="fanfold"}[30m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "A consumer has asked for records that were already deleted"
+          description: "This is harmless if somebody chose an old offset by hand. Otherwise the consumer has missed records: speed it up, or raise the retention. The nodes' logs have the topic and the client."
+
+      - alert: FanfoldUnfinishedJobsDeleted
+        expr: sum by (job, cluster, namespace, group, topic) (increase(fanfold_share_deleted_total{job="fanfold"}[30m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Jobs of queue {{ $labels.topic }} were deleted from its topic before they were finished"
+          description: "Unless somebody deleted the records on purpose, retention has overtaken the workers. Run: fanfold queue describe {{ $labels.topic }} --group {{ $labels.group }}"
 
       - alert: FanfoldGroupLagUnknown
         expr: kafka_consumergroup_current_offset_sum{job="fanfold"} unless kafka_consumergroup_lag_sum{job="fanfold"}

@@ -79,8 +79,8 @@ func namesOf(groups []ListedGroup) []string {
 	return names
 }
 
-// lagOf returns a group's lag, or nil if a partition does not answer. For a group without members, all of
-// a partition is unread if it has no committed offset.
+// lagOf returns a group's lag, or nil if that of a partition is not known. For a group without members, all of
+// a partition is unread if it has no committed offset. Members may have begun anywhere in it.
 func lagOf(topic string, committed map[int32]kadm.OffsetResponse, empty bool, starts, ends kadm.ListedOffsets) *int64 {
 	var lag int64
 	for p := range ends[topic] {
@@ -89,9 +89,10 @@ func lagOf(topic string, committed map[int32]kadm.OffsetResponse, empty bool, st
 		if o.Err != nil || start == nil || end == nil {
 			return nil
 		}
-		if has || empty {
-			lag += max(0, *end-max(o.At, *start))
+		if (!has || o.At < 0) && !empty && *end > *start {
+			return nil
 		}
+		lag += max(0, *end-max(o.At, *start))
 	}
 	return &lag
 }

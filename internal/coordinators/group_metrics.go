@@ -96,8 +96,7 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	each := partitions <= groupDetailFactor*int(m.groups.host.Settings().MetricsDetailLimit)
 	backlogs := m.groups.Backlogs(image, seen, each)
 	for i := range seen {
-		seen[i].ID = host.MetricLabel(seen[i].ID)
-		ch <- prometheus.MustNewConstMetric(m.members, prometheus.GaugeValue, float64(seen[i].Members), seen[i].ID)
+		ch <- prometheus.MustNewConstMetric(m.members, prometheus.GaugeValue, float64(seen[i].Members), host.MetricLabel(seen[i].ID))
 		m.collectOffsets(ch, image, &seen[i], each, backlogs)
 	}
 }
@@ -157,13 +156,13 @@ func PositionOf(t *cluster.Topic, o group.OffsetInfo, each bool) (p node.Positio
 func (m *groupMetrics) collectOffsets(ch chan<- prometheus.Metric, image *cluster.Image, g *GroupView, each bool, backlogs map[node.Position]node.Backlog) {
 	var topic *cluster.Topic
 	var offsets, lags float64
-	unknown := false
+	unknown, label := false, host.MetricLabel(g.ID)
 	flush := func() {
 		if topic != nil {
-			ch <- prometheus.MustNewConstMetric(m.offsetSum, prometheus.GaugeValue, offsets, g.ID, topic.Name)
+			ch <- prometheus.MustNewConstMetric(m.offsetSum, prometheus.GaugeValue, offsets, label, topic.Name)
 		}
 		if topic != nil && !unknown {
-			ch <- prometheus.MustNewConstMetric(m.lagSum, prometheus.GaugeValue, lags, g.ID, topic.Name)
+			ch <- prometheus.MustNewConstMetric(m.lagSum, prometheus.GaugeValue, lags, label, topic.Name)
 		}
 		offsets, lags, unknown = 0, 0, false
 	}
@@ -178,18 +177,24 @@ func (m *groupMetrics) collectOffsets(ch chan<- prometheus.Metric, image *cluste
 		}
 		b := backlogs[p]
 		lag := b.Lag(o.Offset)
+		if o.Offset == NothingCommitted {
+			lag = m.groups.UncommittedLag(&g.GroupInfo, p, b)
+		}
+		if o.Offset == NothingCommitted && g.Members > 0 {
+			b.Oldest = -1 // it is that of the partition's first record, which the members may have skipped
+		}
 		offsets += float64(max(o.Offset, 0))
 		lags += float64(lag)
 		unknown = unknown || lag < 0
 		if each {
-			m.collectOffset(ch, g.ID, o, lag, b.Oldest)
+			m.collectOffset(ch, label, o, lag, b.Oldest)
 		}
 	}
 	flush()
 }
 
 // collectOffset shows one committed offset, its lag (−1: not known), and the age of the
-// oldest record after it.
+// oldest record after it. Alerts use the age, so a topic that the group no longer reads has none.
 func (m *groupMetrics) collectOffset(ch chan<- prometheus.Metric, group string, o group.OffsetInfo, lag, oldest int64) {
 	show := func(d *prometheus.Desc, value float64) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, group, o.Topic, strconv.Itoa(int(o.Partition)))
@@ -201,6 +206,9 @@ func (m *groupMetrics) collectOffset(ch chan<- prometheus.Metric, group string, 
 		return
 	}
 	show(m.lag, float64(lag))
+	if o.Unsubscribed {
+		return
+	}
 	if lag == 0 || oldest == node.OnlyMarkers {
 		show(m.lagSeconds, 0)
 	} else if oldest >= 0 {
@@ -218,13 +226,8 @@ type GroupView struct {
 const NothingCommitted = -1
 
 // AddUnread adds the other partitions of the topics for which a group has committed
-// offsets. They were empty or did not exist when the group committed, so everything in them
-// is unread. It does not do so for groups with members, because nobody knows where these
-// have begun.
+// offsets. See UncommittedLag for their lag.
 func (v *GroupView) AddUnread(image *cluster.Image) {
-	if v.Members > 0 {
-		return
-	}
 	committed := v.Offsets
 	v.Offsets = nil
 	for len(committed) > 0 {
@@ -243,7 +246,9 @@ func (v *GroupView) AddUnread(image *cluster.Image) {
 			}
 			for number, is := range known {
 				if !is {
-					v.Offsets = append(v.Offsets, group.OffsetInfo{Group: v.ID, Topic: name, Partition: int32(number), Offset: NothingCommitted})
+					v.Offsets = append(v.Offsets, group.OffsetInfo{
+						Group: v.ID, Topic: name, Partition: int32(number), Offset: NothingCommitted, Unsubscribed: committed[0].Unsubscribed,
+					})
 				}
 			}
 		}

@@ -35,6 +35,7 @@ type Groups struct {
 	Began     func(partition int32)
 
 	metrics     *groupMetrics
+	assumed     assumedStarts
 	view        atomic.Pointer[topicView] // the newest
 	memberBytes atomic.Int64              // bytes of metadata and assignments of all members
 	checkWanted chan struct{}             // capacity 1: somebody needs an offset that is unchecked
@@ -109,6 +110,9 @@ const (
 	maxGroupRebalance   = 30 * time.Minute
 )
 
+// usageLevel is the feature level from which group.Config.RecordsUsage holds.
+const usageLevel = 16
+
 // config returns the current configuration of a coordinator.
 func (g *Groups) config(memory *groupMemory) group.Config {
 	set := g.host.Settings()
@@ -123,6 +127,7 @@ func (g *Groups) config(memory *groupMemory) group.Config {
 		OffsetsRetention:       time.Duration(set.OffsetsRetentionMinutes) * time.Minute,
 		KeepOffsets:            func() bool { return g.node.Image().Hold() == cluster.HoldAll || !g.host.Clock().MayDelete() },
 		IsMirror:               func(topic string) bool { return g.node.Image().IsMirror(topic) },
+		RecordsUsage:           func() bool { return g.node.Image().FeatureLevel() >= usageLevel },
 		OffsetsCheckInterval:   units.Millis(set.OffsetsRetentionCheckIntervalMillis),
 
 		ConsumerSessionTimeout:    units.Millis(int64(set.GroupConsumerSessionTimeoutMillis)),

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/internal/host"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -20,7 +21,7 @@ type shareMetrics struct {
 	records, oldest, delivered, ended, work, kept *prometheus.Desc
 	limited, retrying, duplicates                 *prometheus.Desc
 	spared, sparedFrom                            *prometheus.Desc
-	removed, replaced, dropped, refused           *prometheus.Desc
+	removed, replaced, dropped, refused, deleted  *prometheus.Desc
 }
 
 func registerShareMetrics(reg prometheus.Registerer, s *Service) {
@@ -41,6 +42,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 		removed:    desc("fanfold_share_removed_total", "Records that a rule of the queue has removed before a worker finished them, by the rule.", "group", "topic", "why"),
 		replaced:   desc("fanfold_share_replaced_total", "Waiting records that a newer record with the same key has replaced.", "group", "topic"),
 		dropped:    desc("fanfold_share_dropped_total", "Unfinished records that a rule of the queue, retention or DeleteRecords has removed without a dead letter.", "group", "topic"),
+		deleted:    desc("fanfold_share_deleted_total", "Unfinished records that retention or DeleteRecords has removed from the log.", "group", "topic"),
 		refused:    desc("fanfold_share_refused_total", "Records that were not stored because the queue was full.", "group", "topic"),
 		work:       desc("fanfold_share_work_seconds", "Time from when a record was delivered to when it was acknowledged.", "group", "topic"),
 		limited:    desc("fanfold_share_limited_records", "Ready records that wait for a limit of rate or concurrency.", "group", "topic"),
@@ -54,7 +56,7 @@ func registerShareMetrics(reg prometheus.Registerer, s *Service) {
 
 // Describe names the metrics (prometheus.Collector).
 func (m *shareMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.retrying, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.spared, m.sparedFrom, m.removed, m.replaced, m.dropped, m.refused} {
+	for _, d := range []*prometheus.Desc{m.priority, m.records, m.limited, m.retrying, m.duplicates, m.oldest, m.delivered, m.ended, m.work, m.kept, m.spared, m.sparedFrom, m.removed, m.replaced, m.dropped, m.refused, m.deleted} {
 		ch <- d
 	}
 }
@@ -68,10 +70,12 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 	most := int(m.srv.host.Settings().MetricsDetailLimit) // above it there is one sum for all, without names
 	each := m.srv.Hub.Len() <= most
 	all, gone := m.srv.Hub.Stats(each)
+	image := m.srv.node.Image()
 	if !each || len(all) > most {
 		sum := sharehub.Stats{Counters: gone}
-		measured := false
-		for _, s := range all {
+		measured, whole := false, true
+		for q, s := range all {
+			whole = whole && m.allLed(image.TopicByID(q.Topic))
 			measured = measured || len(s.Partitions) > 0
 			sum.Ready += s.Ready
 			sum.Locked += s.Locked
@@ -88,12 +92,11 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(m.spared, prometheus.GaugeValue, float64(sum.SparedBytes), "", "", "")
 		}
 		if measured {
-			m.collectGauges(ch, "", "", &sum)
+			m.collectGauges(ch, "", "", &sum, whole)
 		}
 		m.collectCounters(ch, "", "", &sum)
 		return
 	}
-	image := m.srv.node.Image()
 	for q, s := range all {
 		t := image.TopicByID(q.Topic)
 		if t == nil {
@@ -101,24 +104,39 @@ func (m *shareMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 		group := host.MetricLabel(q.Group)
 		if len(s.Partitions) > 0 {
-			m.collectGauges(ch, group, t.Name, s)
+			m.collectGauges(ch, group, t.Name, s, m.allLed(t))
 		}
 		m.collectCounters(ch, group, t.Name, s)
 	}
 }
 
+// allLed reports whether each partition of a topic has a leader that is up. t may be nil.
+func (m *shareMetrics) allLed(t *cluster.Topic) bool {
+	for p := 0; t != nil && p < len(t.Partitions); p++ {
+		if leader := m.srv.node.Leader(t.ID, int32(p)).Node; leader < 0 || leader != m.srv.node.NodeID() && !m.srv.node.Alive(leader) {
+			return false
+		}
+	}
+	return true
+}
+
 // collectGauges sends the backlog. A node that has measured no partition must not call it, because during an outage
 // its zeros would look like an empty queue.
-func (m *shareMetrics) collectGauges(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats) {
-	for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
-		ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
+//
+// Queries add up the counts of all nodes. So every node leaves its counts out unless whole says that some node reports
+// each partition, and the sum is then absent instead of too low.
+func (m *shareMetrics) collectGauges(ch chan<- prometheus.Metric, group, topic string, s *sharehub.Stats, whole bool) {
+	if whole {
+		for state, n := range map[string]int64{"ready": s.Ready, "locked": s.Locked, "delayed": s.Delayed, "blocked": s.Blocked, "dead": s.Dead} {
+			ch <- prometheus.MustNewConstMetric(m.records, prometheus.GaugeValue, float64(n), group, topic, state)
+		}
+		ch <- prometheus.MustNewConstMetric(m.retrying, prometheus.GaugeValue, float64(s.Retrying), group, topic)
+		if s.Limited > 0 {
+			ch <- prometheus.MustNewConstMetric(m.limited, prometheus.GaugeValue, float64(s.Limited), group, topic)
+		}
 	}
-	ch <- prometheus.MustNewConstMetric(m.retrying, prometheus.GaugeValue, float64(s.Retrying), group, topic)
 	if s.Priority > 0 {
 		ch <- prometheus.MustNewConstMetric(m.priority, prometheus.GaugeValue, float64(s.Priority), group, topic)
-	}
-	if s.Limited > 0 {
-		ch <- prometheus.MustNewConstMetric(m.limited, prometheus.GaugeValue, float64(s.Limited), group, topic)
 	}
 	for number, job := range s.Spared {
 		partition := strconv.Itoa(int(number))
@@ -147,6 +165,7 @@ func (m *shareMetrics) collectCounters(ch chan<- prometheus.Metric, group, topic
 	ch <- prometheus.MustNewConstMetric(m.removed, prometheus.CounterValue, float64(s.Overflowed), group, topic, "overflow")
 	ch <- prometheus.MustNewConstMetric(m.refused, prometheus.CounterValue, float64(s.Refused), group, topic)
 	ch <- prometheus.MustNewConstMetric(m.dropped, prometheus.CounterValue, float64(s.Dropped+s.Deleted), group, topic)
+	ch <- prometheus.MustNewConstMetric(m.deleted, prometheus.CounterValue, float64(s.Deleted), group, topic)
 	buckets, count := map[float64]uint64{}, uint64(0)
 	for i, n := range s.Work {
 		if count += uint64(n); i < len(share.WorkBounds) {

@@ -53,6 +53,9 @@ type Advice struct {
 	Oldest    float64 `json:"oldest_seconds"`    // age of the oldest record that is not finished
 	// Retrying is the part of Delayed that waits for a retry.
 	Retrying int64 `json:"retrying,omitempty"`
+	// Unconfirmed is the part of Waiting in partitions in which a consumer group has committed nothing. Its consumers
+	// may be meant to skip these records, or not to commit.
+	Unconfirmed int64 `json:"waiting_without_commit,omitempty"`
 	// Prefetched is the part of Waiting that workers hold and have not started. It is an estimate.
 	Prefetched int64 `json:"prefetched,omitempty"`
 
@@ -130,6 +133,9 @@ type Sample struct {
 	Behind     int // partitions in which the group has a lasting lag
 	// Uncommitted is in how many partitions the group has no committed offset, so that its lag is not known.
 	Uncommitted int
+	// Unconfirmed is as in Advice. Ready includes it only while there are no consumers, so that it starts one. Otherwise
+	// a group that is meant not to commit would look stuck.
+	Unconfirmed int64
 	// NeverCommitted and Deleted are as in Advice.
 	NeverCommitted int
 	Deleted        int64
@@ -139,6 +145,8 @@ type Sample struct {
 	Paused bool
 	// AtSource explains that the group still reads at the source of a mirror. It is empty for other groups.
 	AtSource string
+	// Delays says that the records seem to wait only for their expiry, which moves them to another queue.
+	Delays bool
 	// DeadLetters says that the records are jobs that have failed in another queue. They need no consumer.
 	DeadLetters bool
 	Drain       time.Duration // the target time to clear a backlog; 0: DefaultDrain
@@ -153,4 +161,12 @@ type Sample struct {
 	// Missing says which data could not be collected. If it is set, only Consumers is valid.
 	Missing   string
 	Uncounted bool // as in Reading
+}
+
+// Waiting returns the value for Advice.Waiting.
+func (s *Sample) Waiting() int64 {
+	if s.Consumers == 0 {
+		return s.Ready
+	}
+	return s.Ready + s.Unconfirmed
 }

@@ -21,8 +21,9 @@ type Reading struct {
 	Queues  []QueueReading // of a share group
 	Limits  Limits
 	Paused  bool
-	// AtSource and DeadLetters are as in Sample.
+	// AtSource, Delays and DeadLetters are as in Sample.
 	AtSource    string
+	Delays      bool
 	DeadLetters bool
 	Drain       time.Duration // the target time to clear a backlog; 0: DefaultDrain
 	Missing     string        // the data that could not be collected; empty: none is missing
@@ -39,6 +40,7 @@ type PartitionReading struct {
 	// Committed and Lag are the committed offset and the lag of a consumer group, or −1 if it has
 	// none.
 	Committed, Lag int64
+	Unconfirmed    int64     // the lag if the group has committed nothing here. Lag includes it only without consumers
 	Deleted        int64     // the offsets after Committed that are no longer in the log
 	Oldest         time.Time // the timestamp of the first uncommitted record; zero: there is none, or it is not known
 }
@@ -50,6 +52,7 @@ type LeaderReading struct {
 	Done, Failed, Ended int64
 	TimedOut            int64 `json:",omitzero"` // the part of Failed whose locks ran out
 	Replaced            int64 `json:",omitzero"` // by a newer record with their key
+	Expired             int64 `json:",omitzero"`
 	Work                Work
 
 	Ready, Locked, Delayed int64
@@ -124,7 +127,7 @@ type progress struct {
 func (m *Meter) Read(r *Reading) Sample {
 	s := Sample{
 		At: r.At, Consumers: r.Consumers, Limits: r.Limits, Paused: r.Paused, DeadLetters: r.DeadLetters,
-		Drain: r.Drain, Missing: r.Missing, Uncounted: r.Uncounted, AtSource: r.AtSource, Queues: r.Queues,
+		Drain: r.Drain, Missing: r.Missing, Uncounted: r.Uncounted, AtSource: r.AtSource, Delays: r.Delays, Queues: r.Queues,
 	}
 	m.countWorkers(r, &s)
 	if r.Missing != "" {
@@ -179,6 +182,10 @@ func (m *Meter) Read(r *Reading) Sample {
 	return s
 }
 
+// commitsWithin is how long a consumer group may go without a commit before that is reported. Commits are the only sign
+// of its progress, and a sink that writes files commits only every 5 or 10 minutes.
+const commitsWithin = 15 * time.Minute
+
 // assignedFor is how long Reading.CommittedAlone counts as a reader. Flink commits only at its checkpoints, which can be
 // many minutes apart.
 const assignedFor = 30 * time.Minute
@@ -206,13 +213,14 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 	if last.end >= 0 {
 		w.sample.Came += max(0, next.end-last.end)
 	}
+	w.sample.Unconfirmed += p.Unconfirmed
 	if p.Committed < 0 || p.Lag < 0 {
 		w.sample.Uncommitted++
 		next.uncommitted = last.uncommitted
 		if next.uncommitted.IsZero() && last.end >= 0 && next.end > last.end {
 			next.uncommitted = w.now
 		}
-		if w.commits && !next.uncommitted.IsZero() && w.now.Sub(next.uncommitted) >= stuckFor {
+		if w.commits && !next.uncommitted.IsZero() && w.now.Sub(next.uncommitted) >= commitsWithin {
 			w.sample.NeverCommitted++
 		}
 		return next
@@ -245,7 +253,9 @@ func (w *walk) partition(p *PartitionReading, last *progress) *progress {
 	}
 	if still := w.now.Sub(next.moved); still >= stuckFor {
 		w.blocked += p.Lag
-		w.stalled = fmt.Sprintf("partition %d of %s has been stuck at offset %d for %s, while other partitions advance", p.Partition, p.Topic, p.Committed, age(still))
+		if still >= commitsWithin {
+			w.stalled = fmt.Sprintf("partition %d of %s has been stuck at offset %d for %s, while other partitions advance", p.Partition, p.Topic, p.Committed, age(still))
+		}
 		return next
 	}
 	w.behind++

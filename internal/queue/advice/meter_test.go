@@ -1,6 +1,7 @@
 package advice
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +16,8 @@ type offsetsGroup struct {
 	rates      []float64 // records that come to each partition in a second
 	ends, done []float64
 	committed  []float64
-	blocked    int // a partition that does not move; −1: none
+	blocked    int           // a partition that does not move; −1: none
+	commits    time.Duration // the time between commits; 0: five seconds
 
 	meter   Meter
 	tracker Tracker
@@ -45,7 +47,7 @@ func (g *offsetsGroup) run(d time.Duration) {
 			left[c] -= did
 			g.done[p] += did
 		}
-		if g.now%(5*time.Second) == 0 {
+		if g.now%cmp.Or(g.commits, 5*time.Second) == 0 {
 			copy(g.committed, g.done)
 		}
 		if g.now%(10*time.Second) == 0 {
@@ -59,6 +61,7 @@ func (g *offsetsGroup) read() *Reading {
 	for p := range g.ends {
 		end, committed := int64(g.ends[p]), int64(g.committed[p])
 		r.Partitions = append(r.Partitions, PartitionReading{Topic: "orders", Partition: int32(p), End: end, Committed: committed, Lag: end - committed})
+		r.Partitions[p].Oldest = epoch.Add(seconds(g.committed[p] / g.rates[p]))
 	}
 	return r
 }
@@ -127,6 +130,8 @@ func TestBlockedPartitionOfAQuietTopic(t *testing.T) {
 	g.run(2 * time.Minute)
 	g.blocked = 1
 	g.run(8 * time.Minute)
+	g.want(t, OK, 1, 2, "have not advanced for several minutes")
+	g.run(10 * time.Minute)
 	for range 30 {
 		g.run(10 * time.Second)
 		g.want(t, Poison, 1, 2, "partition 1 of orders has been stuck")
@@ -153,11 +158,11 @@ func TestOnlyADeletedBacklogIsALoss(t *testing.T) {
 func TestGroupThatNeverCommits(t *testing.T) {
 	var meter Meter
 	var s Sample
-	for minute := range int64(8) {
+	for minute := range int64(18) {
 		s = meter.Read(&Reading{At: epoch.Add(time.Duration(minute) * time.Minute), Consumers: 1, Partitions: []PartitionReading{
 			{Partition: 0, End: minute, Committed: -1, Lag: -1}, {Partition: 1, End: 5, Committed: -1, Lag: -1},
 		}})
-		if minute < 5 && s.NeverCommitted > 0 {
+		if minute < 15 && s.NeverCommitted > 0 {
 			t.Fatalf("it is reported after %d minutes", minute)
 		}
 	}
@@ -168,7 +173,7 @@ func TestGroupThatNeverCommits(t *testing.T) {
 
 func TestQueueIsNotExpectedToCommit(t *testing.T) {
 	var meter Meter
-	for minute := range int64(8) {
+	for minute := range int64(18) {
 		s := meter.Read(&Reading{
 			At: epoch.Add(time.Duration(minute) * time.Minute), Consumers: 1, Leaders: []LeaderReading{{Node: 1, Done: minute}},
 			Partitions: []PartitionReading{{End: minute, Committed: -1, Lag: -1}},
@@ -254,5 +259,21 @@ func TestOldEventsAreNoOldBacklog(t *testing.T) {
 		if s := read(17, 20); s.Oldest != want {
 			t.Errorf("reading %d: the oldest record has waited for %v, want %v", i, s.Oldest, want)
 		}
+	}
+}
+
+// A sink that writes files commits only when it closes one.
+func TestRareCommitsAreNoStandstill(t *testing.T) {
+	for _, minutes := range []time.Duration{5, 7, 10} {
+		g := newOffsetsGroup(2, 100, 5, 5, 5, 5)
+		g.commits = minutes * time.Minute
+		for g.now < 2*time.Hour && !t.Failed() {
+			if g.run(10 * time.Second); g.now > 2*watchFor {
+				g.want(t, OK, 1, 2, "")
+			}
+		}
+		g.pace = 0
+		g.run(g.commits + commitsWithin + time.Minute)
+		g.want(t, Stuck, 1, 2, "the committed offsets have not advanced")
 	}
 }

@@ -56,6 +56,10 @@ func (t *Tracker) judge(a *Advice, s *Sample) {
 func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	minutes := t.history.last(failureMinutes * slotsOfMinute)
 	still := t.stoodStill(s)
+	patience, oldAt := stuckFor, oldAfter*s.Drain
+	if s.Partitions > 0 { // a record that is not committed may be finished
+		patience, oldAt = commitsWithin, max(oldAt, commitsWithin)
+	}
 	switch {
 	case s.AtSource != "":
 		return Mirrored, s.AtSource
@@ -71,13 +75,15 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Stalled, describeStall(&s.Stalls[0])
 	case s.DeadLetters && s.Consumers == 0 && s.Ready > 0:
 		return OK, fmt.Sprintf("the queue holds %s for review", units.Plural(s.Ready, "dead letter"))
+	case s.Delays && s.Consumers == 0 && s.Ready > 0:
+		return OK, waits(s.Ready) + " to expire into another queue, as in a delay queue"
 	case s.Assigned:
 		return OK, waits(s.Ready) + " for readers that assign their own partitions"
 	case s.Consumers == 0 && s.Ready+s.Locked > 0:
 		return Nobody, waits(s.Ready+s.Locked) + ", and there are no consumers"
 	case still >= stuckFor && len(a.Failing) > 0 && len(a.Stuck) == 0: // users' alerts rely on this state
 		return Stuck, describeFailing(&a.Failing[0])
-	case still >= stuckFor:
+	case still >= patience:
 		return Stuck, t.standing(s, still)
 	case s.StuckPartition != "":
 		return Poison, s.StuckPartition
@@ -91,10 +97,12 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 		return Growing, t.tooFew(a, s)
 	case t.holds(s):
 		return OK, t.standing(s, still)
-	case s.Oldest >= oldAfter*s.Drain && s.Ready > 0 && s.Delayed+s.Renewed+s.Limited == 0:
+	case s.Oldest >= oldAt && s.Ready > 0 && s.Delayed+s.Renewed+s.Limited == 0:
 		return Old, fmt.Sprintf("the oldest unfinished record is %s old", age(s.Oldest))
 	case t.hoarded(s) && s.Busy < s.Consumers:
 		return Old, t.slow(s)
+	case s.Standing > 0:
+		return OK, waits(s.Standing) + " in partitions whose committed offsets have not advanced for several minutes"
 	case s.Limited > s.Ready && a.Needed < s.Consumers:
 		return Idle, waits(s.Limited) + " for a rate or concurrency limit"
 	case s.Limited > s.Ready:
@@ -113,7 +121,7 @@ func (t *Tracker) assess(a *Advice, s *Sample) (State, string) {
 	case s.Ready+s.Locked == 0 && s.Retrying > 0:
 		return OK, comes(a.Arriving) + ", and " + waits(s.Retrying) + " for a retry"
 	case s.Ready == 0 && s.Partitions > 0 && s.Uncommitted > 0:
-		return OK, fmt.Sprintf("%s, and the lag of %s is not known, because the group has committed no offset there",
+		return OK, fmt.Sprintf("%s, and the lag of %s may be too low, because the group has committed no offset there",
 			comes(a.Arriving), units.Plural(int64(s.Uncommitted), "partition"))
 	case s.Ready+s.Locked == 0 && a.Arriving == 0:
 		return OK, "no records are arriving or waiting"
@@ -131,6 +139,9 @@ func describeStall(s *queuewire.Stall) string {
 
 // standing describes consumers that finish nothing.
 func (t *Tracker) standing(s *Sample, still time.Duration) string {
+	if s.Partitions > 0 {
+		return fmt.Sprintf("%s, and the committed offsets have not advanced for %s", waits(s.Ready), age(still))
+	}
 	text := fmt.Sprintf("%s, and no record has finished for %s", waits(s.Ready+s.Locked), age(still))
 	if t.finished.work > 0 {
 		text += ", although a record used to take " + age(max(seconds(t.finished.work), time.Second))

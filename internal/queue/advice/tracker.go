@@ -71,7 +71,7 @@ func (t *Tracker) Add(s Sample) Advice {
 		before := t.before
 		s.Ready, s.Locked, s.Delayed, s.Oldest, s.Partitions = before.Ready, before.Locked, before.Delayed, before.Oldest, before.Partitions
 		s.Blocked, s.Renewed, s.Limited, s.prefetched = before.Blocked, before.Renewed, before.Limited, before.prefetched
-		s.Retrying = before.Retrying
+		s.Retrying, s.Unconfirmed = before.Retrying, before.Unconfirmed
 	}
 	if t.began.IsZero() {
 		t.began, t.behind = s.At, s.At
@@ -88,9 +88,9 @@ func (t *Tracker) Add(s Sample) Advice {
 	}
 	a := Advice{
 		Consumers: s.Consumers + s.Standby, Needed: t.needed, Partitions: s.Partitions, Drain: s.Drain.Seconds(), Prefetched: s.prefetched, Stalls: s.Stalls,
-		Arriving: rate, Waiting: s.Ready, InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Limited: s.Limited, Oldest: s.Oldest.Seconds(),
+		Arriving: rate, Waiting: s.Waiting(), InFlight: s.Locked, Delayed: s.Delayed, Blocked: s.Blocked, Limited: s.Limited, Oldest: s.Oldest.Seconds(),
 		Processes: s.Processes, Hosts: s.Hosts, Retrying: s.Retrying, NeverCommitted: s.NeverCommitted, Deleted: s.Deleted,
-		Incomplete: s.Missing != "",
+		Unconfirmed: s.Unconfirmed, Incomplete: s.Missing != "",
 	}
 	if s.Consumers == 0 && s.Ready+s.Locked+s.Limited == 0 && rate == 0 && s.Missing == "" {
 		a.Needed = 0 // no consumers and no work

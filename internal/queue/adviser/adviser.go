@@ -297,6 +297,30 @@ func (r *adviceRound) isPaused(group, topic string) bool {
 	return r.image.IsMirror(topic) || setting.Of(setting.Paused).On(catalog.Configs(r.image, queuewire.Queue{Topic: topic, Group: group}))
 }
 
+// onlyDelays reports whether all queues of a group look like delay queues: their jobs expire into other queues, and
+// no worker has finished one since their leaders started.
+func (r *adviceRound) onlyDelays(u *group.Usage) bool {
+	for _, t := range u.Begun {
+		own := catalog.Configs(r.image, queuewire.Queue{Topic: t.Name, Group: u.ID})
+		if own[setting.DeadLetters] == "" || catalog.OwnDeadTopic(own) != "" || own[setting.OnExpiry] == "drop" {
+			return false
+		}
+		expires := cmp.Or(own[setting.TTL], "0") != "0"
+		for _, n := range r.image.Nodes() {
+			if report := r.queues[queueOfNode{sharehub.Queue{Group: u.ID, Topic: t.ID}, n.ID}]; report != nil {
+				if report.Done > 0 {
+					return false
+				}
+				expires = expires || report.Expired > 0 // each job has its own time to live
+			}
+		}
+		if !expires {
+			return false
+		}
+	}
+	return len(u.Begun) > 0
+}
+
 // findEnds finds the ends of all partitions, and how old the oldest uncommitted records are.
 func (r *adviceRound) findEnds(uses []group.Usage) {
 	views, partitions := make([]coordinators.GroupView, len(uses)), 0
@@ -316,7 +340,7 @@ func (r *adviceRound) findEnds(uses []group.Usage) {
 }
 
 // wholeTopics returns the offsets of a consumer group for all partitions of the topics for
-// which it has some, or to which its members subscribe.
+// which it has some, or to which it subscribes.
 func wholeTopics(image *cluster.Image, u *group.Usage) []group.OffsetInfo {
 	v := coordinators.GroupView{GroupInfo: u.GroupInfo, Offsets: u.Offsets}
 	slices.Sort(u.Subscribed)
@@ -325,7 +349,6 @@ func wholeTopics(image *cluster.Image, u *group.Usage) []group.OffsetInfo {
 			v.Offsets = append(v.Offsets, group.OffsetInfo{Group: u.ID, Topic: name, Offset: coordinators.NothingCommitted})
 		}
 	}
-	v.Members = 0 // with members, too
 	v.AddUnread(image)
 	return v.Offsets
 }
@@ -342,7 +365,7 @@ func (r *adviceRound) advise(u *group.Usage) {
 		if len(topics) == 0 || topics[len(topics)-1] != o.Topic {
 			topics = append(topics, o.Topic)
 		}
-		reading.Partitions = append(reading.Partitions, r.partition(u, o, r.ends[p]))
+		reading.Partitions = append(reading.Partitions, r.partition(u, o, p))
 	}
 	g := r.group(u.ID)
 	if overrides := r.image.AgreedConfigs(u.ID); overrides != nil {
@@ -356,6 +379,7 @@ func (r *adviceRound) advise(u *group.Usage) {
 		reading.Paused = r.isPaused(u.ID, u.Begun[0].Name)
 	}
 	if u.Kind == kindShare {
+		reading.Delays = r.onlyDelays(u)
 		reading.DeadLetters = catalog.KeepsFailedJobs(r.image, u.ID)
 		reading.Leaders, reading.Missing = r.leaders(u, g)
 		r.addWorkers(&reading, u, g)
@@ -385,7 +409,8 @@ func (r *adviceRound) advise(u *group.Usage) {
 	}
 }
 
-func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backlog) advice.PartitionReading {
+func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, at node.Position) advice.PartitionReading {
+	b := r.ends[at]
 	p := advice.PartitionReading{Topic: o.Topic, Partition: o.Partition, End: b.HighWatermark, Committed: -1, Lag: -1}
 	switch {
 	case u.Kind == kindShare:
@@ -395,6 +420,9 @@ func (r *adviceRound) partition(u *group.Usage, o group.OffsetInfo, b node.Backl
 		p.Committed, p.Lag = o.Offset, b.Lag(o.Offset)
 	case u.Members == 0:
 		p.Committed, p.Lag = max(b.LogStart, 0), b.Lag(0) // all of it is unread
+	}
+	if u.Kind != kindShare && o.Offset == coordinators.NothingCommitted && b.Oldest != node.OnlyMarkers {
+		p.Unconfirmed = max(0, r.groups.UncommittedLag(&u.GroupInfo, at, b))
 	}
 	if u.Kind != kindShare && o.Offset >= 0 {
 		p.Deleted = max(0, b.LogStart-o.Offset)

@@ -47,7 +47,7 @@ func figuresOf(kind string, s *advice.Sample, took time.Duration) hour.Figures {
 	if s.Missing != "" {
 		return hour.Figures{Incomplete: true}
 	}
-	f := hour.Figures{Lag: float32(s.Ready), Oldest: float32(s.Oldest.Seconds())}
+	f := hour.Figures{Lag: float32(s.Waiting()), Oldest: float32(s.Oldest.Seconds())}
 	if kind == kindShare {
 		f.Lag, f.Ready, f.Locked, f.Later = 0, float32(s.Ready+s.Limited), float32(s.Locked), float32(s.Delayed+s.Blocked)
 	}

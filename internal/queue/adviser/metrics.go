@@ -54,7 +54,7 @@ func registerAdviceMetrics(reg prometheus.Registerer, a *Adviser) {
 		func(a *advice.Advice) *float64 { return measured(a, a.Processed) })
 	add(desc("fanfold_group_waiting_records", "Records that wait for a consumer of a group."),
 		func(a *advice.Advice) *float64 { return measured(a, float64(a.Waiting)) })
-	add(desc("fanfold_group_partitions_never_committed", "Partitions in which a consumer group has no committed offset, and so no lag, although records arrived minutes ago."),
+	add(desc("fanfold_group_partitions_never_committed", "Partitions in which a consumer group has no committed offset, although records arrived minutes ago."),
 		func(a *advice.Advice) *float64 { return measured(a, float64(a.NeverCommitted)) })
 	add(desc("fanfold_group_oldest_seconds", "Age of the oldest record that a group has not finished with; 0 where there is none."),
 		func(a *advice.Advice) *float64 { return measured(a, a.Oldest) })

@@ -69,6 +69,7 @@ func (a *Adviser) queueReports(coordinator int32) []queueReport {
 			Node: a.node.NodeID(), Done: stats.Accepted + stats.Rejected, Failed: stats.Released + stats.Rejected + stats.TimedOut + stats.Overran,
 			TimedOut: stats.TimedOut,
 			Replaced: stats.Replaced,
+			Expired:  stats.Expired,
 			Ended:    stats.Accepted + stats.Released + stats.Rejected + stats.TimedOut + stats.Overran + stats.Snoozes,
 			Work:     advice.Work{Records: stats.Work, Seconds: stats.WorkSeconds},
 			Ready:    stats.Ready, Locked: stats.Locked, Delayed: stats.Delayed, Oldest: stats.Oldest,

@@ -55,7 +55,7 @@ func (a *Adviser) ConsumerFindings() (found []finding.Finding) {
 			q := queuewire.Queue{Topic: f.Topic, Group: g.Group}
 			f.What = fmt.Sprintf("%s: %s", q, trouble.What)
 			if trouble.Kind == jobs.NoConsumers {
-				f.Fix = "start a worker with: fanfold queue work " + q.Args() + " --exec COMMAND"
+				f.Fix = "this is normal between the runs of a periodic worker; otherwise start a worker with: fanfold queue work " + q.Args() + " --exec COMMAND"
 			}
 		}
 		found = append(found, f)

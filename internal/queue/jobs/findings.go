@@ -128,16 +128,18 @@ func GroupFinding(a *advice.Advice) (f Finding, ok bool) {
 	case a.NeverCommitted > 0 && groupKinds[a.State] == "":
 		return Finding{
 			Kind: NoCommits, What: "records have arrived, but its members have committed no offset in " + units.Plural(int64(a.NeverCommitted), "partition"),
-			Told: "check whether the consumers hang, unless they are meant not to commit",
+			Told: "unless the consumers are meant to commit rarely or never, check whether they hang",
 		}, true
 	case groupKinds[a.State] == "", len(a.Stalls)+len(a.Stuck) > 0, (a.State == advice.Stuck || a.State == advice.Poison) && a.Type == "share":
 		return f, false
+	case a.State == advice.Nobody && a.Unconfirmed > 0 && a.Unconfirmed >= a.Waiting:
+		return f, false // its consumers may be meant to skip old records
 	case a.State == advice.Growing && (a.Processed > a.Arriving || a.Needed <= a.Consumers && a.Limit == ""):
 		return f, false // it is catching up, or has just got the consumers that it needs
 	}
 	f = Finding{Kind: groupKinds[a.State], What: a.Reason, Grave: a.State == advice.Stuck || a.State == advice.Poison}
 	if f.Kind == Stuck {
-		f.Told = "check whether the consumers hang or wait for an open transaction, which fanfold group describe shows"
+		f.Told = "unless the consumers commit that rarely, check whether they hang or wait for an open transaction, which fanfold group describe shows"
 	}
 	if f.Kind == FallingBehind {
 		f.Told = cmp.Or(a.Limit, fmt.Sprintf("run %s instead of %d", units.Plural(int64(a.Needed), "consumer"), a.Consumers))
@@ -155,7 +157,7 @@ func (f Finding) GroupRemedy() string {
 	case OldRecords:
 		return "look at the oldest records"
 	case NoConsumers:
-		return "start a consumer, or delete the group if it is no longer used"
+		return "this is normal between the runs of a periodic job; otherwise start a consumer"
 	}
 	return f.Told
 }
@@ -237,6 +239,10 @@ func (s *QueueState) examineWorkers(now time.Time) {
 		oldest := ""
 		if s.Oldest != nil && count(s.Delayed) == 0 {
 			oldest = ". The oldest job has waited for " + units.FormatAge(now.UnixMilli()-*s.Oldest)
+		}
+		expires := s.AllConfigs.Number(setting.TTL) > 0 || s.AllConfigs.Value(setting.TTLHeaders) == "true"
+		if expires && s.AllConfigs.Value(setting.DeadLetters) != "" && s.AllConfigs.OwnDeadTopic() == "" && s.AllConfigs.Value(setting.OnExpiry) != "drop" {
+			oldest += ". That is normal if it is a delay queue, whose jobs expire into another queue"
 		}
 		s.add(NoWorkers, "%s ready, and there are no workers%s", units.Plural(*s.Ready, "job"), oldest)
 	}

@@ -126,7 +126,8 @@ func TestSumsAreUnknownWithoutOnePartition(t *testing.T) {
 		}
 		for _, node := range []int32{1, 2} {
 			for line := range strings.Lines(s.console(node, "/metrics").body) {
-				if strings.HasPrefix(line, "fanfold_group_waiting_records{") && !strings.Contains(line, "dlq.q") {
+				isSum := strings.HasPrefix(line, "fanfold_group_waiting_records{") || strings.HasPrefix(line, "fanfold_share_records{")
+				if isSum && !strings.Contains(line, "dlq.q") {
 					s.T.Errorf("node %d has the metric %s", node, line)
 				}
 			}

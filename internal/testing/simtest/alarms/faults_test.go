@@ -19,6 +19,7 @@ import (
 	"github.com/fanfold/fanfold/client"
 	"github.com/fanfold/fanfold/internal/admin"
 	"github.com/fanfold/fanfold/internal/backup"
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
@@ -89,6 +90,7 @@ var faults = []fault{
 	{"failing jobs", raises("JobsFailing"), `warning \(failing\)`, one, workerThat(fails)},
 	{"dying jobs", raises("NewDeadLetters"), `warning \(dead_jobs\)`, one, workerThat(rejects)},
 	{"death before a restart", raises("DeadLettersGrew"), "", one, deathBeforeRestart},
+	{"overtaken queue", raises("UnfinishedJobsDeleted"), "", one, overtakenQueue},
 	{"stalled queue", outage("QueueStalled"), `warning \(stall\)`, one, stalledQueue},
 	{"full queue", outage("QueueFull"), "", one, fullQueue},
 	{"failing schedule", raises("ScheduleFailing"), `warning \(schedule\)`, one, failingSchedule},
@@ -98,6 +100,7 @@ var faults = []fault{
 	// Consumer groups and transactions
 	{"hanging consumer", raises("GroupBehind ConsumersStuck"), `note \(consumers\)`, one, hangingConsumer},
 	{"no commits", raises("GroupNotCommitting"), `note \(consumers\)`, one, noCommits},
+	{"overtaken consumer", raises("UnreadRecordsDeleted"), "", one, overtakenConsumer},
 	{"open transaction", outage("TransactionOpen"), "", setup{alone: true, static: map[string]string{"transaction.max.timeout.ms": "86400000"}}, openTransaction},
 }
 
@@ -384,7 +387,7 @@ func tooManyWorkers(s *stage) func() {
 	s.busyQueue()
 	s.work(jobs, succeed)
 	var stops []func()
-	for range 4 {
+	for range 24 {
 		stops = append(stops, s.work(jobs, succeed))
 	}
 	return func() {
@@ -511,6 +514,24 @@ func noCommits(s *stage) func() {
 		stop()
 		s.consume(jobs, func(context.Context) {})
 	}
+}
+
+// briefRetention lets a topic's records last for about two minutes.
+var briefRetention = []string{"retention.ms=60000", "segment.ms=60000"}
+
+// overtakenConsumer is slower than its topic's publisher, and fetches no more than it is about to process.
+func overtakenConsumer(s *stage) func() {
+	s.traffic(briefRetention...)
+	healed, heal := context.WithCancel(s.T.Context())
+	s.consume(jobs, func(context.Context) { wait.For(healed, 10*pace) }, kgo.FetchMaxPartitionBytes(1))
+	return heal
+}
+
+// overtakenQueue is a share group that does not protect its jobs from retention, and has no workers for a while.
+func overtakenQueue(s *stage) func() {
+	s.traffic(briefRetention...)
+	s.createQueue(jobs, client.QueueOptions{Configs: map[string]string{setting.Spare: "false"}})
+	return func() { s.work(jobs, succeed) }
 }
 
 // openTransaction stops all readers of committed records, which include queues.

@@ -264,9 +264,9 @@ func TestOldEventsAreNoOldBacklog(t *testing.T) {
 
 // A sink that writes files commits only when it closes one.
 func TestRareCommitsAreNoStandstill(t *testing.T) {
-	for _, minutes := range []time.Duration{5, 7, 10} {
+	for _, commits := range []time.Duration{5 * time.Minute, 7 * time.Minute, 10 * time.Minute} {
 		g := newOffsetsGroup(2, 100, 5, 5, 5, 5)
-		g.commits = minutes * time.Minute
+		g.commits = commits
 		for g.now < 2*time.Hour && !t.Failed() {
 			if g.run(10 * time.Second); g.now > 2*watchFor {
 				g.want(t, OK, 1, 2, "")

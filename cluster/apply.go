@@ -17,11 +17,13 @@ func (c *BootstrapCluster) apply(i *Image) Result {
 func (c *RegisterNode) apply(i *Image) Result {
 	n := c.Node
 	n.Incarnation, n.replicas, n.leaders, n.hosted = i.lastIncarnation(n.ID)+1, 0, 0, 0
+	n.byKind = [topicKinds]load{}
 	at, known := i.findNode(n.ID)
 	if known {
 		old := i.nodes[at]
 		i.dropOwned(RunOwner(old))
 		n.replicas, n.leaders, n.hosted = old.replicas, old.leaders, old.hosted
+		n.byKind = old.byKind
 		i.nodes = slices.Clone(i.nodes)
 		i.nodes[at] = &n
 		if old.Directory != n.Directory {
@@ -68,14 +70,14 @@ func (i *Image) addTopic(t *Topic) {
 	i.topics = tree.With(i.topics, t.Name, t)
 	i.topicIDs = tree.With(i.topicIDs, t.ID, t)
 	i.folded = tree.With(i.folded, foldName(t.Name), t)
-	i.countReplicas(t.Partitions, 1)
+	i.countReplicas(t.kind(), t.Partitions, 1)
 }
 
 func (i *Image) removeTopic(t *Topic) {
 	i.topics = tree.Without(i.topics, t.Name)
 	i.topicIDs = tree.Without(i.topicIDs, t.ID)
 	i.folded = tree.Without(i.folded, foldName(t.Name))
-	i.countReplicas(t.Partitions, -1)
+	i.countReplicas(t.kind(), t.Partitions, -1)
 }
 
 // changeTopic puts a changed topic in the old one's place.
@@ -86,10 +88,10 @@ func (i *Image) changeTopic(t *Topic) {
 }
 
 // countReplicas adds to (or, with −1, takes from) what the nodes hold.
-func (i *Image) countReplicas(partitions []PartitionMeta, sign int) {
+func (i *Image) countReplicas(kind topicKind, partitions []PartitionMeta, sign int) {
 	i.ownNodes()
 	i.partitions += sign * len(partitions)
-	i.tally(partitions, sign)
+	i.tally(kind, partitions, sign)
 }
 
 // ownNodes makes the image's nodes its own, to be changed by tally.
@@ -104,13 +106,15 @@ func (i *Image) ownNodes() {
 
 // tally counts on nodes that the image shares with no other. No rule lets a
 // replica's node be unknown, but a snapshot's bytes might.
-func (i *Image) tally(partitions []PartitionMeta, sign int) {
+func (i *Image) tally(kind topicKind, partitions []PartitionMeta, sign int) {
 	for _, p := range partitions {
 		for at, r := range p.Wanted() {
 			if n := i.Node(r.Node); n != nil {
 				n.replicas += sign
+				n.byKind[kind].replicas += sign
 				if at == 0 {
 					n.leaders += sign
+					n.byKind[kind].leaders += sign
 				}
 			}
 		}
@@ -169,16 +173,21 @@ func (c *CreatePartitions) apply(i *Image) Result {
 	t := *old
 	t.Partitions = newPartitions(old.Partitions, c.Assignment)
 	i.changeTopic(&t)
-	i.countReplicas(t.Partitions[len(old.Partitions):], 1)
+	i.countReplicas(t.kind(), t.Partitions[len(old.Partitions):], 1)
 	return Result{}
 }
 
 func (c *AlterTopicConfigs) apply(i *Image) Result {
-	t := *i.TopicByID(c.ID)
+	old := i.TopicByID(c.ID)
+	t := *old
 	altered, _ := i.alterOwn(setting.LayersKey(t.Name, ""), t.Configs, c.Replace, c.Ops)
 	if !maps.Equal(t.Configs, altered) {
 		t.Configs = altered
 		t.ConfigVersion++
+	}
+	if t.kind() != old.kind() {
+		i.countReplicas(old.kind(), t.Partitions, -1)
+		i.countReplicas(t.kind(), t.Partitions, 1)
 	}
 	i.changeTopic(&t)
 	return Result{}

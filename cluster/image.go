@@ -74,6 +74,8 @@ type Node struct {
 	// How many partitions want a replica on it, want it first, and may have
 	// files on it.
 	replicas, leaders, hosted int
+	// byKind splits replicas and leaders by the kind of their topics.
+	byKind [topicKinds]load
 }
 
 // Listener is an address at which a node can be reached.

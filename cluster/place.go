@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/risk"
 	"github.com/fanfold/fanfold/protocol"
 )
@@ -25,6 +27,39 @@ import (
 // The same image gives the same answer. If there are too few nodes, the error is
 // INVALID_REPLICATION_FACTOR.
 func Place(i *Image, have []PartitionMeta, partitions, replicationFactor int, away func(node int32) bool) ([][]int32, error) {
+	return place(i, anyTopic, have, partitions, replicationFactor, away)
+}
+
+// topicKind separates the topics that are created together with a queue. If they were counted together, they would
+// take turns with the queues, and some nodes would get all the busy queues and others all the idle topics.
+type topicKind uint8
+
+const (
+	plainTopic topicKind = iota
+	deadLetterTopic
+	resultsTopic
+	topicKinds
+
+	// anyTopic counts all topics together. Each node of a restored cluster computes that placement by itself, so it
+	// must stay the same from release to release.
+	anyTopic = topicKinds
+)
+
+func kindOf(configs map[string]string) topicKind {
+	switch {
+	case strings.EqualFold(configs[setting.TakesDeadLetters], "true"):
+		return deadLetterTopic
+	case configs[setting.ResultsOf] != "":
+		return resultsTopic
+	}
+	return plainTopic
+}
+
+func (t *Topic) kind() topicKind { return kindOf(t.Configs) }
+
+// place is Place, but prefers the nodes that have fewest of one kind of topics. It runs before a command is proposed,
+// and the command contains the result, so nodes of different releases agree.
+func place(i *Image, kind topicKind, have []PartitionMeta, partitions, replicationFactor int, away func(node int32) bool) ([][]int32, error) {
 	if replicationFactor < 1 {
 		return nil, protocol.Errorf(kerr.InvalidReplicationFactor, "replication factor %d is not positive", replicationFactor)
 	}
@@ -32,7 +67,7 @@ func Place(i *Image, have []PartitionMeta, partitions, replicationFactor int, aw
 		return nil, protocol.Errorf(kerr.InvalidReplicationFactor,
 			"The target replication factor of %d cannot be reached because only %d broker(s) are registered.", replicationFactor, len(i.nodes))
 	}
-	p := newPlacer(i, have, replicationFactor, away)
+	p := newPlacer(i, kind, have, replicationFactor, away)
 	assignment := make([][]int32, partitions)
 	room := make([]int32, partitions*replicationFactor)
 	for n := range assignment {
@@ -58,6 +93,7 @@ type candidate struct {
 	away    bool
 	avoided int // the reasons to leave the node out
 	topic   load
+	kind    load // of the topics of the same kind
 	all     load
 	taken   bool // by the partition at hand
 	turn    int
@@ -66,12 +102,16 @@ type candidate struct {
 
 type load struct{ replicas, leaders int }
 
-func newPlacer(i *Image, have []PartitionMeta, factor int, away func(int32) bool) *placer {
+func newPlacer(i *Image, kind topicKind, have []PartitionMeta, factor int, away func(int32) bool) *placer {
 	p := &placer{turn: len(have), heirs: make(map[[2]int32]int), rand: rand.New(rand.NewPCG(0, uint64(i.partitions)))}
 	racks, good := make(map[string]int), 0
 	staying := make(map[int]bool) // the racks with a node that is not being emptied
 	for _, n := range i.nodes {
 		c := candidate{id: n.ID, rack: len(p.used), all: load{n.replicas, n.leaders}}
+		c.kind = c.all
+		if kind != anyTopic {
+			c.kind = n.byKind[kind]
+		}
 		if known, ok := racks[n.Rack]; ok && n.Rack != "" {
 			c.rack = known
 		} else {
@@ -145,9 +185,11 @@ func (p *placer) place(replicas []int32, factor int) []int32 {
 		}
 		p.used[best.rack]++
 		best.topic.replicas++
+		best.kind.replicas++
 		best.all.replicas++
 		if first {
 			best.topic.leaders++
+			best.kind.leaders++
 			best.all.leaders++
 		}
 		replicas = append(replicas, best.id)
@@ -193,7 +235,7 @@ func (p *placer) best(replicas []int32) *candidate {
 func (p *placer) compare(a, b *candidate, replicas []int32) int {
 	var leaders, heirs int
 	if len(replicas) == 0 {
-		leaders = cmp.Or(cmp.Compare(a.topic.leaders, b.topic.leaders), cmp.Compare(a.all.leaders, b.all.leaders))
+		leaders = cmp.Or(cmp.Compare(a.topic.leaders, b.topic.leaders), cmp.Compare(a.kind.leaders, b.kind.leaders), cmp.Compare(a.all.leaders, b.all.leaders))
 	} else {
 		heirs = p.compareHeirs(replicas[0], a, b)
 	}
@@ -205,6 +247,7 @@ func (p *placer) compare(a, b *candidate, replicas []int32) int {
 		cmp.Compare(p.used[a.rack], p.used[b.rack]),
 		cmp.Compare(a.topic.replicas, b.topic.replicas),
 		heirs,
+		cmp.Compare(a.kind.replicas, b.kind.replicas),
 		cmp.Compare(a.all.replicas, b.all.replicas),
 		cmp.Compare(a.turn, b.turn))
 }

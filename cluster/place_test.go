@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
+	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/testing/longtest"
 )
 
@@ -136,7 +137,7 @@ func TestPlaceSpreadsHeirs(t *testing.T) {
 						topic.Partitions = append(topic.Partitions, PartitionMeta{Replicas: []Replica{{Node: p[0]}, {Node: p[1]}, {Node: p[2]}}})
 					}
 					i.changeTopic(topic)
-					i.countReplicas(topic.Partitions, 1)
+					i.countReplicas(plainTopic, topic.Partitions, 1)
 				}
 				for pair, n := range heirs {
 					if n > most {
@@ -259,5 +260,44 @@ func TestPlaceLooksAtWhatIsThere(t *testing.T) {
 		if n.leaders != 3 || n.Replicas() != 6 {
 			t.Errorf("node %d leads %d and holds %d", n.ID, n.leaders, n.replicas)
 		}
+	}
+}
+
+func TestQueuesAndTheirTopicsAreSpreadSeparately(t *testing.T) {
+	longtest.Check(t, func(t *rapid.T) {
+		var racks []string
+		names := rapid.SampledFrom([][]string{{"", "", ""}, {"a", "b", "c"}}).Draw(t, "racks")
+		for range rapid.IntRange(1, 4).Draw(t, "nodes in each") {
+			racks = append(racks, names...)
+		}
+		kinds := []map[string]string{nil, {setting.TakesDeadLetters: "true"}, {setting.ResultsOf: "a/a"}}
+		kinds = kinds[:rapid.IntRange(2, 3).Draw(t, "topics of a queue")]
+		i := imageOf(racks...)
+		placed := make([][][]int32, len(kinds))
+		for queue := range rapid.IntRange(1, 40).Draw(t, "queues") {
+			for kind, configs := range kinds {
+				spec := TopicSpec{Name: fmt.Sprint("t", queue, "-", kind), Partitions: 1, ReplicationFactor: 3, Configs: configs}
+				assignment, err := assign(i, spec, Defaults{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				i = i.With(&CreateTopic{Name: spec.Name, ID: TopicID{1, byte(queue), byte(kind)}, Assignment: assignment, Configs: configs})
+				placed[kind] = append(placed[kind], assignment...)
+			}
+		}
+		for kind, assignment := range placed {
+			if s := spreadOf(len(racks), assignment); uneven(s.leaders) > 1 || uneven(s.replicas) > 2 {
+				t.Fatalf("of the topics with %v, the nodes lead %v and hold %v", kinds[kind], s.leaders, s.replicas)
+			}
+		}
+	})
+}
+
+func TestCountsFollowATopicThatChangesItsKind(t *testing.T) {
+	id := TopicID{1}
+	i := imageOf("").With(&CreateTopic{Name: "t", ID: id, Assignment: [][]int32{{1}}})
+	i = i.With(&AlterTopicConfigs{ID: id, Ops: []ConfigOp{{Name: setting.TakesDeadLetters, Value: "true"}}})
+	if got, want := i.Node(1).byKind, ([topicKinds]load{deadLetterTopic: {1, 1}}); got != want {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -91,7 +91,7 @@ func assign(i *Image, spec TopicSpec, d Defaults) ([][]int32, error) {
 	if err := i.addedPartitionsError(int(partitions), d.Limits); err != nil {
 		return nil, err
 	}
-	return Place(i, nil, int(partitions), int(factor), d.Away)
+	return place(i, kindOf(spec.Configs), nil, int(partitions), int(factor), d.Away)
 }
 
 func manualAssignment(spec TopicSpec) ([][]int32, error) {
@@ -134,7 +134,7 @@ func NewCreatePartitions(i *Image, topic *Topic, count int32, assignment [][]int
 	}
 	factor := len(topic.Partitions[0].Wanted())
 	if len(assignment) == 0 {
-		placed, err := Place(i, topic.Partitions, added, factor, d.Away)
+		placed, err := place(i, topic.kind(), topic.Partitions, added, factor, d.Away)
 		if err != nil {
 			return nil, err
 		}

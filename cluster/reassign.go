@@ -48,9 +48,9 @@ func (c *changes) set(id TopicID, partition int32, after PartitionMeta) {
 		c.topics[id] = t
 	}
 	at := t.Partitions[partition : partition+1]
-	c.image.tally(at, -1)
+	c.image.tally(t.kind(), at, -1)
 	at[0] = after
-	c.image.tally(at, 1)
+	c.image.tally(t.kind(), at, 1)
 }
 
 // done puts the topics into the image.

@@ -270,7 +270,7 @@ func (r *reader) topics(i *Image, version byte) {
 		folded = append(folded, tree.Entry[string, *Topic]{Key: foldName(t.Name), Value: t})
 		ids = append(ids, tree.Entry[TopicID, *Topic]{Key: t.ID, Value: t})
 		i.partitions += len(t.Partitions)
-		i.tally(t.Partitions, 1)
+		i.tally(t.kind(), t.Partitions, 1)
 	}
 	i.topics = tree.FromSorted(strings.Compare, names)
 	i.folded = sortedTree(r, strings.Compare, folded)

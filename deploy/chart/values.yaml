@@ -76,6 +76,9 @@ openshift: false
 
 # Nodes on one machine are lost together. Turn this off only for tests.
 oneNodePerMachine: true
+# Use each pod's availability zone as its rack, so that replicas are spread over the zones. It needs
+# Kubernetes 1.35. A broker.rack in settings, or FANFOLD_BROKER_RACK in env, wins.
+racksFromZones: false
 nodeSelector: {}
 tolerations: []
 clusterDomain: cluster.local

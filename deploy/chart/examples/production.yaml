@@ -1,4 +1,5 @@
 # Three nodes with access from outside, a queue whose workers KEDA scales, and nightly backups.
+racksFromZones: true
 sqs: true
 amqp: true
 settings:

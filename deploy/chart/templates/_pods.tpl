@@ -34,6 +34,14 @@ env:
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
   - name: POD_NAMESPACE
     valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+  {{- /* A server-side apply refuses a variable that is listed twice. */}}
+  {{- $rack := and .isNode .Values.racksFromZones }}
+  {{- range .Values.env }}{{ if eq .name "FANFOLD_BROKER_RACK" }}{{ $rack = false }}{{ end }}{{ end }}
+  {{- if $rack }}
+  # Kubernetes copies this label from the machine when it schedules the pod. Without the label, the node has no rack.
+  - name: FANFOLD_BROKER_RACK
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+  {{- end }}
   {{- if .Values.secure }}
   # With these, hooks and `kubectl exec` run the verbs of fanfold as the user admin.
   - {name: FANFOLD_USER, value: admin}

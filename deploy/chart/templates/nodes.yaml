@@ -48,7 +48,7 @@ spec:
             - serve
             - --node-id=hostname
             {{- include "fanfold.flags" . | nindent 12 }}
-          {{- include "fanfold.container" . | nindent 10 }}
+          {{- include "fanfold.container" (dict "Values" .Values "Chart" .Chart "isNode" true) | nindent 10 }}
             - {name: pod, mountPath: /pod, readOnly: true}
             {{- if include "fanfold.monitoringSecret" . }}
             - {name: monitoring, mountPath: /secrets/monitoring, readOnly: true}

@@ -125,6 +125,34 @@ func TestValuesReachThePods(t *testing.T) {
 	contains(t, render(t, example("operators")), `up{job="fanfold",namespace="shop"} == 0`)
 }
 
+func TestZonesBecomeRacks(t *testing.T) {
+	const on = "--set=racksFromZones=true"
+	racks := func(args ...string) (all []string) {
+		for _, v := range nodePod(t, args...).Spec.Containers[0].Env {
+			switch {
+			case v.Name != "FANFOLD_BROKER_RACK":
+			case v.ValueFrom != nil:
+				all = append(all, v.ValueFrom.FieldRef.FieldPath)
+			default:
+				all = append(all, v.Value)
+			}
+		}
+		return all
+	}
+	if got := racks(); got != nil {
+		t.Errorf("by default, the rack is %v", got)
+	}
+	if got := racks(on); !reflect.DeepEqual(got, []string{"metadata.labels['topology.kubernetes.io/zone']"}) {
+		t.Errorf("the rack is %v", got)
+	}
+	if got := racks(on, "--set=env[0].name=FANFOLD_BROKER_RACK,env[0].value=east"); !reflect.DeepEqual(got, []string{"east"}) {
+		t.Errorf("with an explicit rack, the rack is %v", got)
+	}
+	if got := strings.Count(render(t, on), "FANFOLD_BROKER_RACK"); got != 1 {
+		t.Errorf("%d containers have a rack", got)
+	}
+}
+
 func TestImageHasTheVersionOfTheChart(t *testing.T) {
 	var chart struct{ Version, AppVersion string }
 	must(t, yaml.Unmarshal([]byte(succeed(t, "helm", "show", "chart", chartDir)), &chart))

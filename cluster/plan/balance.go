@@ -7,7 +7,7 @@ import (
 )
 
 // Add plans what the given nodes take over from the others, until each of them has its
-// share of replicas and preferred leaders.
+// share of replicas, bytes and preferred leaders.
 func Add(l Layout, nodes []int32) ([]Move, error) {
 	s, err := newState(l)
 	if err != nil {
@@ -30,8 +30,8 @@ func Add(l Layout, nodes []int32) ([]Move, error) {
 			others = append(others, n)
 		}
 	}
-	s.evenReplicas(others, added)
-	s.evenLeaders(added)
+	// A replica may also return to its old node, which only takes back a move of this plan.
+	s.balance(others, added, func(part, _, to int) bool { return slices.Contains(added, to) || s.had(part, to) })
 	return s.moves(), nil
 }
 
@@ -47,7 +47,7 @@ func (n *Node) refusal() error {
 	}
 }
 
-// Rebalance plans an even spread of replicas and preferred leaders over all nodes. First
+// Rebalance plans an even spread of replicas, bytes and preferred leaders over all nodes. First
 // it spreads partitions over more racks, if they are on fewer than they could be.
 func Rebalance(l Layout) ([]Move, error) {
 	s, err := newState(l)
@@ -59,9 +59,23 @@ func Rebalance(l Layout) ([]Move, error) {
 		for s.majority(part) && s.spread(part, usable) {
 		}
 	}
-	s.evenReplicas(usable, usable)
-	s.evenLeaders(usable)
+	s.balance(usable, usable, func(_, _, _ int) bool { return true })
 	return s.moves(), nil
+}
+
+// balance gives the targets their share of what the sources have.
+func (s *state) balance(sources, targets []int, allowed moveRule) {
+	s.relieve(sources, targets)
+	s.evenReplicas(sources, targets)
+	for s.evenBytes(s.usable(), allowed) {
+		s.evenReplicas(sources, targets) // an exchange may have opened a way
+	}
+	for part, p := range s.parts {
+		if leader := p.Replicas[0]; leader != s.before[part][0] && s.nodes[s.at[leader]].Demoted {
+			s.set(part, first(p.Replicas, s.leastLeading(part)))
+		}
+	}
+	s.evenLeaders(targets)
 }
 
 // spread moves one replica of the partition to a rack in which it has none, if
@@ -71,7 +85,7 @@ func (s *state) spread(part int, usable []int) bool {
 	have, score := s.racks(s.parts[part].Replicas), [2]int{}
 	for _, a := range s.parts[part].Replicas {
 		for _, b := range usable {
-			if s.has(part, b) {
+			if s.has(part, b) || !s.fits(part, b, 0) {
 				continue
 			}
 			after := s.swapped(part, s.at[a], b)
@@ -140,33 +154,31 @@ func (s *state) nextMove(sources, targets []int, blocked map[[2]int]bool) (a, b,
 }
 
 // choose picks the partition of which a replica goes from node a to node b, or −1 if there is
-// none. It prefers the topic of which a has most and b fewest. Among its partitions it prefers
-// one whose preferred leader b should become, or a should stay. Among those it takes the
-// smallest.
+// none. It prefers the topic of which a has most and b fewest. Among equal topics it takes queues
+// and other topics in proportion, because a queue is busy even while it is empty. Among the topic's
+// partitions it prefers one whose preferred leader b should become, or a should stay. Among those it
+// takes the smallest.
 func (s *state) choose(a, b int) int {
-	type choice struct {
-		topic string
-		more  int
-	}
-	var choices []choice
-	for topic, parts := range s.topics[a] {
-		if len(parts) > 0 {
-			choices = append(choices, choice{topic, len(parts) - len(s.topics[b][topic])})
+	queues := s.queues[a] - s.queues[b]
+	others := s.replicas[a] - s.replicas[b] - queues
+	best, bestMore, bestOfKind := -1, 0, 0
+	for at, topic := range s.topicList {
+		if s.ofTopic[a][at] == 0 {
+			continue
+		}
+		more := s.ofTopic[a][at] - s.ofTopic[b][at]
+		ofKind := others
+		if topic.isQueue {
+			ofKind = queues
+		}
+		if best >= 0 && (more < bestMore || more == bestMore && ofKind <= bestOfKind) {
+			continue
+		}
+		if part := s.chooseOf(s.topics[a][topic.name], a, b); part >= 0 {
+			best, bestMore, bestOfKind = part, more, ofKind
 		}
 	}
-	for len(choices) > 0 {
-		at := 0
-		for n, c := range choices {
-			if first := choices[at]; c.more > first.more || c.more == first.more && c.topic < first.topic {
-				at = n
-			}
-		}
-		if part := s.chooseOf(s.topics[a][choices[at].topic], a, b); part >= 0 {
-			return part
-		}
-		choices = slices.Delete(choices, at, at+1)
-	}
-	return -1
+	return best
 }
 
 func (s *state) chooseOf(parts []int, a, b int) int {
@@ -179,7 +191,7 @@ func (s *state) chooseOf(parts []int, a, b int) int {
 		return 1
 	}
 	for _, part := range parts {
-		if s.has(part, b) || !s.majority(part) || s.racks(s.swapped(part, a, b)) < s.racks(s.parts[part].Replicas) {
+		if !s.canMove(part, a, b) || !s.fits(part, b, 0) {
 			continue
 		}
 		if best < 0 || cmp.Or(cmp.Compare(unfit(part), unfit(best)), cmp.Compare(s.parts[part].Bytes, s.parts[best].Bytes)) < 0 {

@@ -21,7 +21,7 @@ func (s *state) evenLeaders(targets []int) {
 	for part := range s.parts {
 		g.note(part)
 	}
-	for changed := true; changed; changed = g.evenTopics() { // which may open new ways
+	for changed := true; changed; changed = g.evenTopics() || g.evenQueues() { // which may open new ways
 		for g.handOver(targets) {
 		}
 	}
@@ -35,7 +35,7 @@ func (g *leaderGraph) note(part int) {
 	replicas := g.parts[part].Replicas
 	from := g.at[replicas[0]]
 	for _, id := range replicas[1:] {
-		if to := g.at[id]; g.nodes[to].usable() {
+		if to := g.at[id]; g.nodes[to].mayLead() {
 			g.ways[[2]int{from, to}] = append(g.ways[[2]int{from, to}], part)
 		}
 	}

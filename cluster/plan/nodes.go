@@ -39,16 +39,27 @@ func Decommission(l Layout, node int32) ([]Move, error) {
 			"(running and not draining); add a node, or give its topic fewer replicas", s.named(crowded),
 			len(s.parts[crowded[0]].Replicas), node, len(usable))
 	}
-	for part := range s.parts {
-		switch {
-		case !s.has(part, n):
-		case len(s.free(part, usable)) == 0:
+	s.empty(n, usable)
+	return s.moves(), nil
+}
+
+// empty moves all replicas of node n to the usable nodes, and no others.
+func (s *state) empty(n int, usable []int) {
+	node := s.nodes[n].ID
+	parts := s.largestFirst(n) // while there is most capacity
+	for _, part := range parts {
+		if len(s.free(part, usable)) == 0 {
 			s.set(part, without(s.parts[part].Replicas, []int32{node}))
-		default:
+		} else {
 			s.evacuate(part, n, usable)
 		}
 	}
-	return s.moves(), nil
+	s.evenBytes(usable, func(part, from, _ int) bool { return !s.had(part, from) })
+	for _, part := range parts {
+		if s.before[part][0] == node {
+			s.set(part, first(s.parts[part].Replicas, s.leastLeading(part)))
+		}
+	}
 }
 
 // shrinks reports whether a partition gives up a replica when a node leaves. All nodes that stay
@@ -101,22 +112,27 @@ func (s *state) free(part int, nodes []int) []int {
 // evacuate moves the partition's replica from node n to the best other one.
 func (s *state) evacuate(part, n int, usable []int) {
 	topic := s.parts[part].Topic
+	leadsDemoted := func(to int) int {
+		if s.nodes[to].Demoted && len(s.parts[part].Replicas) == 1 {
+			return 1
+		}
+		return 0
+	}
 	to := slices.MinFunc(s.free(part, usable), func(a, b int) int {
 		return cmp.Or(
 			cmp.Compare(s.racks(s.swapped(part, n, b)), s.racks(s.swapped(part, n, a))),
+			cmp.Compare(s.fullestRack(s.swapped(part, n, a)), s.fullestRack(s.swapped(part, n, b))),
+			cmp.Compare(s.shortfall(part, a, 0), s.shortfall(part, b, 0)),
+			cmp.Compare(leadsDemoted(a), leadsDemoted(b)),
 			cmp.Compare(s.replicas[a], s.replicas[b]),
 			cmp.Compare(len(s.topics[a][topic]), len(s.topics[b][topic])),
 			cmp.Compare(a, b))
 	})
-	led := s.parts[part].Replicas[0] == s.nodes[n].ID
 	s.set(part, s.swapped(part, n, to))
-	if led {
-		s.set(part, first(s.parts[part].Replicas, s.leastLeading(part)))
-	}
 }
 
-// leastLeading returns which of the partition's nodes should lead it: if possible a usable one,
-// and among those the one that leads fewest other partitions.
+// leastLeading returns which of the partition's nodes should lead it: if possible a usable one that
+// is not demoted, and among those the one that leads fewest other partitions.
 func (s *state) leastLeading(part int) int32 {
 	replicas := s.parts[part].Replicas
 	others := func(id int32) int {
@@ -126,6 +142,8 @@ func (s *state) leastLeading(part int) int32 {
 			count--
 		}
 		if !s.nodes[n].usable() {
+			count += 2 * len(s.parts)
+		} else if s.nodes[n].Demoted {
 			count += len(s.parts)
 		}
 		return count
@@ -183,6 +201,7 @@ func (s *state) mostUseful(part int, free []int) int {
 	return slices.MinFunc(free, func(a, b int) int {
 		return cmp.Or(
 			cmp.Compare(racks(b), racks(a)),
+			cmp.Compare(s.shortfall(part, a, 0), s.shortfall(part, b, 0)),
 			cmp.Compare(s.replicas[a], s.replicas[b]),
 			cmp.Compare(len(s.topics[a][p.Topic]), len(s.topics[b][p.Topic])),
 			cmp.Compare(a, b))

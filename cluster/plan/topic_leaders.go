@@ -9,12 +9,7 @@ type topicLeaders struct {
 	led map[string][]int // by topic and node, how many partitions the node is the preferred leader of
 }
 
-// handover gives the leadership of a partition to a node.
-type handover struct{ part, to int }
-
-// evenTopics changes the order of replicas, so that each topic's leaders are more even, and reports whether it changed
-// anything. The totals stay as even as they are.
-func (g *leaderGraph) evenTopics() (changed bool) {
+func newTopicLeaders(g *leaderGraph) topicLeaders {
 	t := topicLeaders{g, map[string][]int{}}
 	for _, p := range g.parts {
 		if t.led[p.Topic] == nil {
@@ -22,6 +17,16 @@ func (g *leaderGraph) evenTopics() (changed bool) {
 		}
 		t.led[p.Topic][g.at[p.Replicas[0]]]++
 	}
+	return t
+}
+
+// handover gives the leadership of a partition to a node.
+type handover struct{ part, to int }
+
+// evenTopics changes the order of replicas, so that each topic's leaders are more even, and reports whether it changed
+// anything. The totals stay as even as they are.
+func (g *leaderGraph) evenTopics() (changed bool) {
+	t := newTopicLeaders(g)
 	// Each improvement lowers the sum of the squares of led, so this ends.
 	for part, p := range g.parts {
 		startsTopic := part == 0 || g.parts[part-1].Topic != p.Topic
@@ -36,7 +41,7 @@ func (g *leaderGraph) evenTopics() (changed bool) {
 // another topic back, unless it also leads fewer partitions in total. improve reports whether it found a way.
 func (t topicLeaders) improve(topic string) bool {
 	led := t.led[topic]
-	usable := t.usable()
+	usable := t.leading()
 	fewest := len(t.parts)
 	for _, n := range usable {
 		fewest = min(fewest, led[n])
@@ -69,7 +74,7 @@ func (t topicLeaders) improve(topic string) bool {
 // node can hand to another, or −1.
 func (t topicLeaders) search(a int, way func(from, to int) int) [][]handover {
 	chains := make([][]handover, len(t.nodes))
-	usable := t.usable()
+	usable := t.leading()
 	for queue := []int{a}; len(queue) > 0; queue = queue[1:] {
 		from := queue[0]
 		for _, to := range usable {

@@ -43,10 +43,11 @@ func newClusterAdd(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NODE...",
 		Short: "Give new nodes their share of replicas",
-		Long: `Moves a fair share of replicas and leaders to nodes that have few or none. Start
-the new node first, with the cluster's seeds: it joins automatically, but
-existing replicas do not move to it until you run this command. For a node that
-is being decommissioned, the command cancels the decommissioning.
+		Long: `Moves a fair share of replicas, bytes and leaders to nodes that have few or
+none. Start the new node first, with the cluster's seeds: it joins
+automatically, but existing replicas do not move to it until you run this
+command. For a node that is being decommissioned, the command cancels the
+decommissioning.
 
 The command only prints a plan, unless you add --execute.`,
 		Example: `  fanfold serve --node-id 4 --peer-listen 0.0.0.0:9093 --seeds a:9093,b:9093 …   # on the new machine
@@ -109,8 +110,9 @@ func newClusterRebalance(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rebalance",
 		Short: "Balance replicas and leaders across the nodes",
-		Long: `Balances replicas and preferred leaders across the nodes, and spreads each
-partition over as many racks as possible, using as few moves as possible.
+		Long: `Spreads each partition over as many racks as possible, moves replicas off full
+disks, and balances replicas, bytes and preferred leaders across the nodes.
+Nodes whose bytes differ by less than 10% count as balanced.
 
 With --leaders, no replicas move. Leadership of each partition returns to its
 first replica, if that replica is in sync.

@@ -223,6 +223,37 @@ func TestRebalance(t *testing.T) {
 	}
 }
 
+func TestRebalanceMovesBytesOffAFullDisk(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 2)
+	s.topic("orders", 10<<30, []int32{1}, []int32{1}, []int32{2}, []int32{2})
+	s.nodes[1].free = 1 << 30
+	want(t, succeed(t, "", "cluster", "rebalance"), "20.0 GiB → 10.0 GiB\n", "20.0 GiB → 30.0 GiB\n")
+	s.Lock()
+	s.nodes[2].free = 12 << 30
+	s.Unlock()
+	want(t, succeed(t, "", "cluster", "rebalance"), "The disk of node 1 stays full", "No replica has to move.\n")
+}
+
+func TestRebalanceDoesNotTakeASilentNodeForEmpty(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 2)
+	s.topic("orders", 1<<30, []int32{1}, []int32{1})
+	s.topic("clicks", 1<<30, []int32{2}, []int32{2})
+	s.nodes[2].silent = true
+	want(t, succeed(t, "", "cluster", "rebalance"), "Node 2 did not report its sizes", "No replica has to move.\n")
+	want(t, succeed(t, "", "cluster", "decommission", "2"), "2.0 GiB\n", "at least 0 B\n")
+}
+
+func TestMovesUnderWayNeedRoomToo(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 3)
+	s.topic("orders", 30<<30, []int32{1})
+	s.topic("clicks", 30<<30, []int32{2})
+	succeed(t, "", "cluster", "reassign", "orders", "--to", "3", "--execute")
+	fail(t, exitFailed, "node 3 would get 60.0 GiB, and has 50.0 GiB free", "", "cluster", "reassign", "clicks", "--to", "3")
+}
+
 func TestReplicationFactor(t *testing.T) {
 	t.Parallel()
 	s := threeNodes(t)

@@ -92,7 +92,7 @@ func (a *app) writeMoves(out *strings.Builder, plan *admin.Plan) error {
 	fmt.Fprintf(out, "\n%s to change, %s to fill with %s.\n\n", units.Plural(int64(len(plan.Moves)), "partition"), units.Plural(int64(replicas), "replica"), units.FormatBytes(bytes))
 	nodes := a.newTable(table.Right("NODE"), table.Left("REPLICAS"), table.Left("PREFERRED LEADER OF"), table.Left("SIZE"))
 	for _, n := range plan.Nodes() {
-		nodes.Row(n.ID, changeText(n.Replicas, n.ReplicasAfter), changeText(n.Preferred, n.PreferredAfter), sizeChange(n.Bytes, n.BytesAfter))
+		nodes.Row(n.ID, changeText(n.Replicas, n.ReplicasAfter), changeText(n.Preferred, n.PreferredAfter), sizeChange(n))
 	}
 	return nodes.Write(out)
 }
@@ -104,9 +104,13 @@ func changeText(before, after int) string {
 	return units.FormatCount(int64(before)) + " → " + units.FormatCount(int64(after))
 }
 
-func sizeChange(before, after int64) string {
-	if before == after {
-		return units.FormatBytes(before)
+func sizeChange(n admin.PlannedNode) string {
+	text := units.FormatBytes(n.Bytes)
+	if n.BytesAfter != n.Bytes {
+		text += " → " + units.FormatBytes(n.BytesAfter)
 	}
-	return units.FormatBytes(before) + " → " + units.FormatBytes(after)
+	if n.Incomplete {
+		return "at least " + text
+	}
+	return text
 }

@@ -47,6 +47,7 @@ type Cluster struct {
 	inProcess   bool                           // the client reaches other nodes only through its own
 	tellsHidden bool                           // the brokers say whether they hide topics
 	minInSync   map[string]int                 // by topic, if the brokers tell it
+	queueGroups map[string]string              // by topic, the first group that works on it as a queue; only for plans
 	quorums     map[TopicPartition]*quorumView // what leaders say of their partitions
 	passing     []TopicPartition               // their leaders do not know them: they were just created or deleted
 	unled       map[TopicPartition]bool        // the leader that is named is down, or does not lead
@@ -181,6 +182,10 @@ func (v *Cluster) gatherFenced(ctx context.Context, c *Client) error {
 	v.stale = !isWitness(resp)
 	v.inProcess = c.options.Calls != nil
 	v.hold = backupwire.HoldOf(&resp.UnknownTags)
+	// The client caches its list of brokers, so that list can still have a node that has just left.
+	v.nodes = slices.DeleteFunc(v.nodes, func(n *Node) bool {
+		return !slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == n.ID })
+	})
 	for _, b := range resp.Brokers {
 		n := v.addNode(b.NodeID)
 		n.Up, n.Address = !b.IsFenced, addressText(b.Host, b.Port)

@@ -27,6 +27,7 @@ type Plan struct {
 
 	view   *Cluster
 	named  bool                                                // the user named the topics, so a missing one is a failure
+	again  func(context.Context) (*Plan, error)                // plans the moves anew; may be nil
 	before func(context.Context) error                         // called before the moves; may be nil
 	after  func(context.Context, func(MoveStatus) error) error // called after all moves; may be nil
 }
@@ -68,6 +69,14 @@ func (plan *Plan) CheckRoom() error {
 			comes[id] += size
 		}
 	}
+	for p, move := range plan.view.moves { // these copies are under way, and need room too
+		size, _ := plan.view.size(p)
+		for _, id := range move.adding {
+			if comes[id] > 0 {
+				comes[id] += max(0, size-plan.view.node(id).onDisk[p])
+			}
+		}
+	}
 	for _, n := range plan.view.nodes {
 		if n.Free != nil && comes[n.ID]+comes[n.ID]/10 > *n.Free {
 			return fmt.Errorf("node %d would get %s, and has %s free: free up disk space there, or move fewer partitions at a time with: fanfold cluster reassign",
@@ -95,7 +104,10 @@ func (plan *Plan) Nodes() []PlannedNode {
 		if !moves {
 			after = before
 		}
-		size, _ := v.size(p)
+		size, known := v.size(p)
+		for _, id := range slices.Concat(before, after) {
+			at[id].Incomplete = at[id].Incomplete || !known
+		}
 		for k, id := range before {
 			at[id].Replicas, at[id].Bytes = at[id].Replicas+1, at[id].Bytes+size
 			if k == 0 {
@@ -132,18 +144,11 @@ func (plan *Plan) Execute(ctx context.Context, c *Client, watch func(MoveStatus)
 			return result, err
 		}
 	}
-	moves := make([]move, len(plan.Moves))
-	for i, m := range plan.Moves {
-		moves[i] = move{TopicPartition{m.Topic, m.Partition}, m.To}
-	}
-	accepted, failures, err := c.alterReplicas(ctx, "move", moves)
+	accepted, failures, err := plan.begin(ctx, c)
 	if err != nil {
 		return result, err
 	}
 	result.Executed, result.Begun = true, len(accepted)
-	if !plan.named { // a topic that was deleted meanwhile has nothing to move
-		failures = slices.DeleteFunc(failures, func(err error) bool { return errors.Is(err, kerr.UnknownTopicOrPartition) })
-	}
 	if len(failures) > 0 {
 		return result, failures
 	}
@@ -170,6 +175,41 @@ func (plan *Plan) Execute(ctx context.Context, c *Client, watch func(MoveStatus)
 	return result, nil
 }
 
+// begin asks for the moves.
+func (plan *Plan) begin(ctx context.Context, c *Client) (accepted []TopicPartition, failures Failures, err error) {
+	moves := make([]move, len(plan.Moves))
+	for i, m := range plan.Moves {
+		moves[i] = move{TopicPartition{m.Topic, m.Partition}, m.To}
+	}
+	accepted, failures, err = c.alterReplicas(ctx, "move", moves)
+	if !plan.named { // a topic that was deleted meanwhile has nothing to move
+		failures = slices.DeleteFunc(failures, func(err error) bool { return errors.Is(err, kerr.UnknownTopicOrPartition) })
+	}
+	if err != nil || len(failures) == 0 || plan.again == nil {
+		return accepted, failures, err
+	}
+	// The brokers refuse a move to a node that has begun to leave since the plan was made. Each round has fewer nodes
+	// that stay, so this ends.
+	next, err := plan.again(ctx)
+	if err != nil || next.view.staying(plan.leaving) >= plan.view.staying(plan.leaving) {
+		return accepted, failures, err
+	}
+	more, failures, err := next.begin(ctx, c)
+	accepted = append(accepted, more...)
+	slices.SortFunc(accepted, comparePartitions)
+	return slices.Compact(accepted), failures, err
+}
+
+// staying counts the nodes that are not being emptied, and are not among those given.
+func (v *Cluster) staying(leaving []int32) (count int) {
+	for _, n := range v.nodes {
+		if !n.draining() && !slices.Contains(leaving, n.ID) {
+			count++
+		}
+	}
+	return count
+}
+
 // checkArrived returns an error with the partitions that have stopped moving and are not
 // where the plan sent them. Partitions of deleted topics do not count.
 func (plan *Plan) checkArrived(ctx context.Context, c *Client) error {
@@ -184,9 +224,14 @@ func (plan *Plan) checkArrived(ctx context.Context, c *Client) error {
 	var astray []UnhealthyPartition
 	for _, m := range plan.Moves {
 		p, exists := topics[m.Topic].Partitions[m.Partition]
-		arrived := len(p.Replicas) == len(m.To) && len(without(p.Replicas, m.To)) == 0
-		if len(plan.leaving) > 0 { // another decommission may have redirected it
-			arrived = len(without(p.Replicas, plan.leaving)) == len(p.Replicas)
+		arrived := sameNodes(p.Replicas, m.To)
+		if len(plan.leaving) > 0 {
+			// Another decommission may have redirected it, and leaveCluster then moves it again. Only a move
+			// that was cancelled leaves it where it was.
+			at := TopicPartition{m.Topic, m.Partition}
+			was, _ := plan.view.partition(at)
+			isOff := len(without(p.Replicas, plan.leaving)) == len(p.Replicas)
+			arrived = isOff || !sameNodes(p.Replicas, without(was.Replicas, plan.view.moves[at].adding))
 		}
 		if exists && !arrived {
 			astray = append(astray, UnhealthyPartition{Topic: m.Topic, Partition: m.Partition})
@@ -197,6 +242,8 @@ func (plan *Plan) checkArrived(ctx context.Context, c *Client) error {
 	}
 	return nil
 }
+
+func sameNodes(a, b []int32) bool { return len(a) == len(b) && len(without(a, b)) == 0 }
 
 // PlannedMove gives a partition other replicas, or the same in another order.
 type PlannedMove struct {
@@ -228,6 +275,8 @@ type PlannedNode struct {
 	PreferredAfter int   `json:"preferred_leaders_after"`
 	Bytes          int64 `json:"bytes"` // of its replicas, by their size on each partition's leader
 	BytesAfter     int64 `json:"bytes_after"`
+	// Incomplete is true if the bytes leave out replicas whose size is unknown.
+	Incomplete bool `json:"bytes_incomplete,omitempty"`
 }
 
 // gatherForPlan asks for everything that plans need.

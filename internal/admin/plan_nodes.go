@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -14,19 +13,6 @@ import (
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
-
-// layout returns the cluster in the form that planners need.
-func (v *Cluster) layout() plan.Layout {
-	var l plan.Layout
-	for _, n := range v.nodes {
-		l.Nodes = append(l.Nodes, plan.Node{ID: n.ID, Rack: n.Rack, Draining: n.draining(), Dead: !n.Up})
-	}
-	v.eachPartition(func(p TopicPartition, d kadm.PartitionDetail) {
-		size, _ := v.size(p)
-		l.Partitions = append(l.Partitions, plan.Partition{Topic: p.Topic, Partition: p.Partition, Replicas: v.target(p), Leaderless: d.Leader < 0, Internal: v.topics[p.Topic].IsInternal, Bytes: size})
-	})
-	return l
-}
 
 // take adds the moves of a planner.
 func (p *Plan) take(moves []plan.Move, err error) error {
@@ -42,7 +28,7 @@ func PlanAdd(ctx context.Context, c *Client, ids []int32) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{view: v, resumes: movesOfNodes(ids...)}
+	p := &Plan{view: v, resumes: movesOfNodes(ids...), About: v.gatherQueues(ctx, c)}
 	var kept []int32
 	for _, id := range ids {
 		n := v.node(id)
@@ -66,7 +52,9 @@ func PlanAdd(ctx context.Context, c *Client, ids []int32) (*Plan, error) {
 		}
 	}
 	p.About = append(p.About, v.queueStateLimit()...)
-	return p, p.take(plan.Add(v.layout(), ids))
+	err = p.take(plan.Add(v.layout(), ids))
+	p.noteDisks()
+	return p, err
 }
 
 // shareStateTopic has the state of all queues.
@@ -158,6 +146,13 @@ func planMovesOff(ctx context.Context, c *Client, id int32) (*Plan, error) {
 		return nil, fmt.Errorf("the cluster has no node %d: its nodes are %s", id, JoinIDs(v.nodeIDs()))
 	}
 	p := &Plan{view: v, leaving: []int32{id}, resumes: movesOfNodes(id)}
+	p.again = func(ctx context.Context) (*Plan, error) {
+		next, err := planMovesOff(ctx, c, id)
+		if err != nil {
+			return nil, err
+		}
+		return next, next.CheckRoom()
+	}
 	return p, p.take(plan.Decommission(v.layout(), id))
 }
 
@@ -178,6 +173,9 @@ func leaveCluster(ctx context.Context, c *Client, id int32, drains bool, watch f
 		}
 		if n.Replicas == 0 {
 			return c.unregister(ctx, p.view, id, drains)
+		}
+		if err := p.CheckRoom(); err != nil {
+			return err
 		}
 		if _, err := p.Execute(ctx, c, watch); err != nil {
 			return err
@@ -228,12 +226,14 @@ func (c *Client) unregisterOnce(ctx context.Context, v *Cluster, req *kmsg.Unreg
 	return c.Explain(ctx, doing, last)
 }
 
-// PlanRebalance plans to spread replicas and leaders evenly over the nodes.
+// PlanRebalance plans to spread replicas, bytes and leaders evenly over the nodes.
 func PlanRebalance(ctx context.Context, c *Client) (*Plan, error) {
 	v, err := gatherForPlan(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{view: v, resumes: allMoves}
-	return p, p.take(plan.Rebalance(v.layout()))
+	p := &Plan{view: v, resumes: allMoves, About: v.gatherQueues(ctx, c)}
+	err = p.take(plan.Rebalance(v.layout()))
+	p.noteDisks()
+	return p, err
 }

@@ -14,7 +14,14 @@ const fullAt = 0.95
 // TakesNoRecords reports whether a node refuses producers for lack of space on a disk. The limits are
 // those of log.DiskReserve.
 func TakesNoRecords(totalBytes, freeBytes int64) bool {
-	return freeBytes >= 0 && freeBytes < min(128<<20, totalBytes/10)
+	return freeBytes >= 0 && freeBytes < reserve(totalBytes)
+}
+
+func reserve(totalBytes int64) int64 { return min(128<<20, totalBytes/10) }
+
+// BytesUntilFull returns how much can be written to a disk before it is a problem. It is negative if it is one already.
+func BytesUntilFull(totalBytes, freeBytes int64) int64 {
+	return freeBytes - max(int64(float64(totalBytes)*(1-fullAt)), reserve(totalBytes))
 }
 
 // Fullness returns a text such as "97% full". It is empty unless the disk is known to be nearly full.

@@ -12,6 +12,7 @@ import (
 	"github.com/fanfold/fanfold/cluster/configs"
 	"github.com/fanfold/fanfold/internal/coordinators"
 	"github.com/fanfold/fanfold/internal/coordinators/shard"
+	"github.com/fanfold/fanfold/internal/keyhash"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/share"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -95,7 +96,7 @@ func (s *Store) memory() (bytes int64) {
 
 // StatePartitionOf returns the partition of the topic that has a share partition's state.
 func StatePartitionOf(t *cluster.Topic, k share.Key) int {
-	return shard.PartitionOf(k.Group+":"+cluster.TopicID(k.Topic).String()+":"+strconv.Itoa(int(k.Partition)), len(t.Partitions))
+	return keyhash.StatePartition(k.Group, cluster.TopicID(k.Topic).String(), k.Partition, len(t.Partitions))
 }
 
 // StatePartition is partitionOf for retention.

@@ -2,12 +2,12 @@ package shard
 
 import (
 	"context"
-	"math"
 	"sync"
 	"sync/atomic"
-	"unicode/utf16"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/fanfold/fanfold/internal/keyhash"
 )
 
 // Set holds the shards of one topic on this node. Place and Close must not be called concurrently.
@@ -121,18 +121,4 @@ func (s *Set[M]) Submit(key string, r Request[M]) {
 
 // PartitionOf returns the partition of a coordinator's topic to which a key belongs. As in
 // Kafka, it is calculated from the absolute value of Java's hash of the key.
-func PartitionOf(key string, partitions int) int {
-	var h int32
-	for _, r := range key {
-		if r > 0xffff {
-			hi, lo := utf16.EncodeRune(r)
-			h = h*31 + hi
-			r = lo
-		}
-		h = h*31 + r
-	}
-	if h == math.MinInt32 { // it has no absolute value
-		return 0
-	}
-	return int(max(h, -h)) % partitions
-}
+func PartitionOf(key string, partitions int) int { return keyhash.Partition(key, partitions) }

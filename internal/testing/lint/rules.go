@@ -37,7 +37,7 @@ var layers = [][]string{
 	{"protocol", "internal/formats/amqp/frame", "internal/files", "internal/objectstore", "internal/formats/queuewire"},
 	{"internal/finding", "internal/formats/setting"},
 	{"internal/clock", "internal/deadnode", "internal/groupcall", "internal/inflight", "internal/pauseclock", "internal/stackgrow", "internal/text", "internal/vfs", "internal/wire"},
-	{"internal/advertised", "internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/lock", "internal/logextra", "internal/heldjobs", "internal/passivewait", "internal/raftextra", "internal/risk", "internal/sorted", "internal/traffic", "internal/tree", "internal/version", "internal/wait"},
+	{"internal/advertised", "internal/binread", "internal/budget", "internal/errno", "internal/invariants", "internal/keyhash", "internal/lock", "internal/logextra", "internal/heldjobs", "internal/passivewait", "internal/raftextra", "internal/risk", "internal/sorted", "internal/traffic", "internal/tree", "internal/version", "internal/wait"},
 	{"internal/stress"},
 }
 

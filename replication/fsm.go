@@ -70,6 +70,7 @@ func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	// flush.messages allows to apply entries before that. So sync after the state was
 	// taken.
 	state := f.g.cfg.Machine.Snapshot()
+	f.g.countSnapshot(state)
 	if err := f.g.syncLog(); err != nil {
 		return nil, fmt.Errorf("sync before snapshot: %w", err)
 	}
@@ -118,6 +119,7 @@ func (g *Group) apply(info log.EntryInfo, request any) {
 	g.cfg.Machine.Apply(info, request)
 	g.noticeTerm.Store(info.Term)
 	g.appliedIndex.Store(info.Index)
+	g.countApplied(info.Bytes)
 }
 
 // show ends a run of apply calls. The caller holds applyMu.

@@ -116,6 +116,9 @@ type Group struct {
 	candidate     candidate                       // this replica as elections see it
 	fsmSeen       atomic.Uint64                   // newest index that raft's FSM goroutine has handled
 
+	uncovered      atomic.Int64 // bytes that were applied since the last snapshot; see countSnapshot
+	awaitsSnapshot atomic.Bool  // is in the node's snapshotTurns
+
 	// applyMu is held during each run of Apply calls. It is the first lock to take.
 	applyMu sync.Mutex
 	// The newest proposal that was stored, and its index. Guarded by applyMu.

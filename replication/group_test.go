@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 func TestGroupStoresAppliesAndAnswersInOrder(t *testing.T) {
@@ -253,6 +254,48 @@ func TestGroupSnapshotsAtRolls(t *testing.T) {
 		}
 		rep.close()
 	})
+}
+
+func TestGroupReplaysLittleOfALargeSegmentAfterACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const entries, entryBytes = 100, 300_000
+		mem := newMem(t)
+		rep := openReplica(t, mem, withSegments(1<<30))
+		for range entries {
+			rep.mustPut(entryBytes)
+			wait.For(t.Context(), markInterval/4)
+		}
+		crashed := mem.CrashClone(crashfs.DropAll, nil)
+		rep.close()
+		after := openReplica(t, crashed, withSegments(1<<30))
+		after.awaitLeading()
+		sameHistory(t, "after the crash", rep.requests(), after.requests())
+		after.mu.Lock()
+		replays := after.replays
+		after.mu.Unlock()
+		if replays > snapshotAfterBytes/entryBytes+8 {
+			t.Errorf("%d of %d entries were applied again", replays, entries)
+		}
+		after.close()
+	})
+}
+
+func TestGroupsTakeTurnsWithTheirSnapshots(t *testing.T) {
+	node := new(Node)
+	groups := make([]*Group, 2*snapshotsPerTick)
+	for i := range groups {
+		groups[i] = &Group{node: node}
+		groups[i].countApplied(snapshotAfterBytes)
+		groups[i].countApplied(snapshotAfterBytes) // it keeps its one position
+	}
+	for tick := 1; tick <= 2; tick++ {
+		node.snapshots.next()
+		for i, g := range groups {
+			if due := g.snapshotDue.Load(); due != (i < tick*snapshotsPerTick) {
+				t.Errorf("after tick %d, the snapshot of group %d is due: %t", tick, i, due)
+			}
+		}
+	}
 }
 
 // fullSegments opens a replica with five full segments, which no snapshot covers. It writes none

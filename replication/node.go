@@ -95,6 +95,7 @@ type Node struct {
 	stats      *stats
 	installs   *installs
 	moves      moveTurns
+	snapshots  snapshotTurns
 	awaited    atomic.Int64            // requests of all groups that are stored and not committed yet
 	demoted    atomic.Pointer[[]int32] // see raftextra.Node.SetDemoted
 	writing    atomic.Int64            // replicas that wait for their disks
@@ -331,6 +332,7 @@ func (n *Node) tick(ctx context.Context) {
 		for _, g := range due {
 			g.writeMark()
 		}
+		n.snapshots.next()
 		n.installs.expire()
 		n.cfg.Reserve.Renew()
 	}

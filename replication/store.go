@@ -461,7 +461,7 @@ func (s *store) tell(info log.EntryInfo, p *proposal) any {
 
 // infoOf describes an entry that was just written at offset.
 func infoOf(e log.Entry, offset int64) log.EntryInfo {
-	info := log.EntryInfo{Index: e.Index, Term: e.Term, Kind: e.Kind, OffsetAt: offset}
+	info := log.EntryInfo{Index: e.Index, Term: e.Term, Kind: e.Kind, OffsetAt: offset, Bytes: len(e.Data)}
 	if e.Kind == KindBatch {
 		// The batch was checked before it was proposed.
 		if info.Header, _ = record.ParseHeader(e.Data); info.Header.IsControl() {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"testing"
@@ -30,10 +31,18 @@ func inVirtualTime(t *testing.T, test func(*testing.T)) {
 // startCluster starts three nodes with a queue, and returns a client.
 func startCluster(t *testing.T, queue string, partitions int32) (*simtest.Cluster, *client.Client) {
 	t.Helper()
-	cluster := simtest.New(simtest.Config{Seed: 1, Nodes: 3, Static: map[string]string{
+	return startClusterWith(t, queue, partitions, nil)
+}
+
+// startClusterWith is startCluster with more settings for the brokers.
+func startClusterWith(t *testing.T, queue string, partitions int32, settings map[string]string) (*simtest.Cluster, *client.Client) {
+	t.Helper()
+	static := map[string]string{
 		"group.share.assignment.interval.ms": "0", "group.share.heartbeat.interval.ms": "100", "group.share.record.lock.duration.ms": "6000",
 		"group.share.delivery.count.limit": "1000", "transaction.state.log.num.partitions": "3",
-	}})
+	}
+	maps.Copy(static, settings)
+	cluster := simtest.New(simtest.Config{Seed: 1, Nodes: 3, Static: static})
 	must(t, cluster.Start())
 	t.Cleanup(func() { must(t, cluster.Close()) })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -74,16 +74,26 @@ func AckAllWith(ctx context.Context, done []*Message, results ...Message) (err e
 			m.in.undone.Store(undone)
 		}
 	}()
-	t, err := c.transactors.take(c, group)
-	if err != nil {
-		return fmt.Errorf("begin a transaction: %w", err)
+	return c.transact(ctx, group, done, results)
+}
+
+// transact runs one transaction with a transactor of the pool.
+func (c *Client) transact(ctx context.Context, group string, done []*Message, results []Message) error {
+	for {
+		t, err := c.transactors.take(c, group)
+		if err != nil {
+			return fmt.Errorf("begin a transaction: %w", err)
+		}
+		err = t.run(ctx, c, done, results)
+		if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
+			err = fmt.Errorf("%w; the user needs permission to write transactional-id %s*", err, strings.TrimSuffix(t.id, t.unique))
+		}
+		expired := t.expired
+		c.transactors.giveBack(t)
+		if !expired {
+			return err
+		}
 	}
-	err = t.run(ctx, c, done, results)
-	if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-		err = fmt.Errorf("%w; the user needs permission to write transactional-id %s*", err, strings.TrimSuffix(t.id, t.unique))
-	}
-	c.transactors.giveBack(t)
-	return err
 }
 
 // waitAll returns the first error, but only after all messages are answered, so that no abort overtakes an ack.
@@ -138,6 +148,9 @@ type transactor struct {
 	unique string // the end of id
 	kafka  *kgo.Client
 	broken bool // it is not known whether its last transaction has ended
+	reused bool // it has waited in the pool
+	// expired says that the brokers forgot its id while it waited. Nothing was published or acknowledged then.
+	expired bool
 }
 
 // transactors are those of a client. There are as many as had a transaction at the same time.
@@ -170,10 +183,11 @@ func (all *transactors) take(c *Client, group string) (*transactor, error) {
 }
 
 func (all *transactors) giveBack(t *transactor) {
-	if t.broken {
+	if t.broken || t.expired {
 		t.kafka.Close()
 		return
 	}
+	t.reused = true
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.free = append(all.free, t)
@@ -196,6 +210,7 @@ func (t *transactor) run(ctx context.Context, c *Client, done []*Message, result
 	}
 	held := askIfHeld(ctx, done)
 	err := errors.Join(c.publishWith(ctx, t.kafka, results)...)
+	t.expired = t.reused && errors.Is(err, kerr.InvalidProducerIDMapping)
 	if err == nil {
 		err = held()
 	}

@@ -116,7 +116,7 @@ func New(cfg Config) *Service {
 		StoreResults: s.storeResults,
 		Doubt:        s.node.Doubt,
 		Deletable:    s.Retention.Deletable,
-		TopicDeleted: func(id [16]byte) bool { return s.node.Image().TopicByID(id) == nil },
+		QueueDeleted: s.isDeleted,
 	})
 	s.Retention.SetHub(s.Hub)
 	s.Adviser = adviser.New(adviser.Config{Host: s.host, Node: s.node, Peers: s.peers, Groups: s.groups, Hub: s.Hub, Service: s, Registerer: cfg.Registerer})
@@ -173,6 +173,7 @@ func (s *Service) Start() {
 	s.host.Go(s.Retention.Run)
 	s.host.Go(s.runRegister)
 	s.host.Go(s.sweepResults)
+	s.host.Go(s.sweepMarks)
 	s.host.Go(s.Adviser.Run)
 	s.Schedules.Start()
 	if s.registerer != nil { // only now there is metadata to count in

@@ -159,7 +159,7 @@ func (p *Plan) DeleteIfSpent(name string) {
 }
 
 // deletedPrefix begins the key of a definition which says that a queue was deleted, while its topic has
-// stayed. For older clients, the last queue of a group also leaves the config setting.ResetDeleted.
+// stayed. For older clients, the last queue of a group also leaves the config setting.ResetDeleted. Sweep ends both.
 const deletedPrefix = "queue/deleted/"
 
 func deletedKey(q queuewire.Queue) string { return deletedPrefix + q.Topic + "/" + q.Group }
@@ -193,6 +193,9 @@ func (p *Plan) Delete(e Entry, topicStays bool) {
 		left = map[string]string{setting.Reset: setting.ResetDeleted}
 	}
 	if !HasQueues(p.Image, e.Group) {
+		if p.Image.Validate(&cluster.AlterGroupConfigs{Group: e.Group}) != nil {
+			return // the cluster has no room for the mark, which must not prevent the deletion
+		}
 		p.setGroupConfigs(e.Group, left)
 	}
 	if left != nil {

@@ -44,8 +44,8 @@ type Config struct {
 	Pages *spill.Store
 	// TopicName returns the name of a topic, for the log. It may be nil.
 	TopicName func(id [16]byte) string
-	// TopicDeleted reports whether a topic is gone. If it is nil, none is.
-	TopicDeleted func(topic [16]byte) bool
+	// QueueDeleted reports whether a queue or its topic is gone. If it is nil, none is.
+	QueueDeleted func(Queue) bool
 	// Doubt reports that this node's replica of a partition is damaged. It must not block, and may be nil.
 	Doubt func(topic [16]byte, partition int32)
 	// Partitions returns how many partitions a topic has. If it is nil, each has one.

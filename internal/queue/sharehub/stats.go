@@ -81,7 +81,7 @@ func (h *Hub) retireCounters() {
 		if slices.ContainsFunc(h.mu.byGroup[q.Group], func(k share.Key) bool { return k.Topic == q.Topic }) {
 			continue
 		}
-		if h.cfg.TopicDeleted != nil && h.cfg.TopicDeleted(q.Topic) || h.now().Sub(c.used) > countersKept {
+		if h.cfg.QueueDeleted != nil && h.cfg.QueueDeleted(q) || h.now().Sub(c.used) > countersKept {
 			c.Lock()
 			h.mu.retired.Add(&c.Counters)
 			c.Unlock()

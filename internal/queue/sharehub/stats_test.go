@@ -15,7 +15,7 @@ func TestCountersOfQueuesThatAreGone(t *testing.T) {
 		hub, l := deadLetterHub(t, &testStore{}, nil), newTestLog(t)
 		defer hub.Close()
 		deleted := false
-		hub.cfg.TopicDeleted = func([16]byte) bool { return deleted }
+		hub.cfg.QueueDeleted = func(Queue) bool { return deleted }
 		load := func(group string) share.Key {
 			p, err := hub.Partition(share.Key{Group: group}, l)
 			if err != nil {

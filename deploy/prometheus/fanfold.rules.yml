@@ -26,15 +26,17 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "The certificate of the {{ $labels.listener }} listener on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Renew the certificate. New connections fail once it has expired."
+          summary: "A certificate or CA of the {{ $labels.listener }} listener on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew the certificate that fanfold cluster status names. New connections fail once it has expired."
 
+      # If one of several trusted CAs expires, the metric moves on to the next. The wait covers the time until that scrape.
       - alert: FanfoldCertificateExpired
         expr: fanfold_certificate_expiry_seconds{job="fanfold"} < time()
+        for: 1m
         labels: {severity: page}
         annotations:
-          summary: "The certificate of the {{ $labels.listener }} listener on {{ $labels.instance }} has expired"
-          description: "New connections fail. Replace the certificate's files, which the node reloads by itself."
+          summary: "A certificate or CA of the {{ $labels.listener }} listener on {{ $labels.instance }} has expired"
+          description: "New connections fail. Replace the certificate that fanfold cluster status names. The node reloads its files by itself."
 
       - alert: FanfoldTieredStorageFails
         expr: fanfold_tiered_failing{job="fanfold"} > 0

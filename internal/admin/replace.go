@@ -36,8 +36,8 @@ func PlanReplacement(ctx context.Context, c *Client, id int32) (*Replacement, er
 		return nil, fmt.Errorf("node %d is up: stop it before you give up its data; if it was replaced already, see: fanfold cluster status", id)
 	}
 	v.gatherOutages(ctx, c)
-	if v.node(id).Outage != "" {
-		return nil, fmt.Errorf("node %d is running, although it is out of service: stop it before you give up its data; see the cause with: fanfold cluster status", id)
+	if cause := v.node(id).Outage; cause != "" {
+		return nil, fmt.Errorf("node %d is running, although it is out of service, because %s: see the remedy with: fanfold cluster status; if its data is lost, stop it first", id, cause)
 	}
 	if stuck := partitionsOf(v.safety().Without(id).Stopped); len(stuck) > 0 {
 		return nil, fmt.Errorf("there is no majority without node %d for %s, so it may have the only copy of records: start the nodes that can run, or see: fanfold cluster recover",

@@ -175,6 +175,9 @@ func (f *forming) look(ctx context.Context) (done, found bool, err error) {
 
 // say logs what the node waits for, now and then.
 func (f *forming) say(waits string) {
+	if expired := f.node.ownCertificateExpired(); expired != nil {
+		waits = expired.Error()
+	}
 	if tell := f.node.opts.Waits; tell != nil && waits != f.waits {
 		tell("waiting for the cluster to form: " + waits)
 	}

@@ -255,6 +255,9 @@ func (h *Health) Silent(node int32) error {
 	if running && h.Withdrawn() {
 		return errAskedIsOut
 	}
+	if h.node.showsExpiredCertificate(node) {
+		return errCertificate
+	}
 	return faultText[fault]
 }
 

@@ -109,6 +109,8 @@ type Node struct {
 	health     atomic.Pointer[Health] // nil until the node is open, and without a mesh
 	reports    reports
 
+	expiredPeers sync.Map // see dialPeer
+
 	mesh        *peer.Mesh          // nil: this node is a cluster of its own
 	router      *replication.Router // nil like mesh
 	incarnation uint64              // of this process; peers tell processes apart by it
@@ -387,6 +389,9 @@ func (n *Node) sayWaits(err error) {
 	if origin.state() == copyAlone {
 		what = "waiting for the other nodes of the restored cluster; restore each from the same backup with the same seeds, and start them"
 		args = append(args, "seeds", origin.Seeds)
+	}
+	if expired := n.ownCertificateExpired(); expired != nil {
+		what = "this node cannot join its cluster: " + expired.Error()
 	}
 	n.opts.Logger.Warn(what, args...)
 	if n.opts.Waits != nil {

@@ -131,7 +131,7 @@ func (n *Node) startMesh() error {
 		identify = func(nc net.Conn, h peer.Hello) error { return check(nc, h.NodeID, h.Address) }
 	}
 	n.mesh = peer.New(peer.Config{
-		Self: n.hello, Admit: n.admit, Claim: n.claim, Identify: identify, Listener: n.opts.Peers.Listener, Dial: n.opts.Peers.Dial,
+		Self: n.hello, Admit: n.admit, Claim: n.claim, Identify: identify, Listener: n.opts.Peers.Listener, Dial: n.dialPeer(),
 		Relay: true, Encryption: n.opts.Peers.Encryption,
 		Up: func(node int32, incarnation uint64) {
 			n.raft.PeerUp(node, incarnation)

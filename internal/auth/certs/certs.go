@@ -8,8 +8,6 @@
 package certs
 
 import (
-	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -20,8 +18,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fanfold/fanfold/internal/finding"
 )
@@ -41,7 +37,7 @@ type Server struct {
 	source  Source
 	base    tls.Config
 	log     *slog.Logger
-	current atomic.Pointer[tls.Config]
+	current atomic.Pointer[loaded]
 	looked  atomic.Pointer[time.Time] // when somebody last looked at the files
 
 	mu struct {
@@ -50,6 +46,12 @@ type Server struct {
 		failure string                        // why they cannot be used
 		check   func(*x509.Certificate) error // see Require; it may be nil
 	}
+}
+
+// loaded is the result of reading the files.
+type loaded struct {
+	config *tls.Config
+	expiry expiry
 }
 
 // lookEvery is how often the files are looked at while clients connect.
@@ -64,17 +66,20 @@ func Load(source Source, base *tls.Config, log *slog.Logger) (*Server, error) {
 	s.base.SessionTicketsDisabled = true
 	s.base.DynamicRecordSizingDisabled = true // small records at the start are for browsers
 	s.mu.seen = source.state()
-	config, err := s.read()
+	files, err := s.read()
 	if err != nil {
 		return nil, err
 	}
-	s.current.Store(config)
+	s.current.Store(files)
 	s.looked.Store(new(time.Now()))
 	return s, nil
 }
 
 // Config returns the configuration for a new connection.
-func (s *Server) Config() *tls.Config {
+func (s *Server) Config() *tls.Config { return s.loaded().config }
+
+// loaded returns what the files contain. It notices new files.
+func (s *Server) loaded() *loaded {
 	last := s.looked.Load()
 	if time.Since(*last) >= lookEvery && s.looked.CompareAndSwap(last, new(time.Now())) {
 		s.refresh()
@@ -87,42 +92,13 @@ func (s *Server) Require(check func(*x509.Certificate) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.check = check
-	return check(s.current.Load().Certificates[0].Leaf)
+	return check(s.current.Load().expiry.leaf)
 }
 
-// Expires returns when the server's certificate expires, or an issuer in its chain if that is earlier.
-func (s *Server) Expires() time.Time { return firstToExpire(s.Config().Certificates[0]).NotAfter }
-
-// firstToExpire returns the certificate that ends the validity of a chain from Pair. It ignores unrelated
-// certificates at the end of the chain, as clients do.
-func firstToExpire(pair tls.Certificate) *x509.Certificate {
-	first := pair.Leaf
-	issuer := pair.Leaf.RawIssuer
-	for _, der := range pair.Certificate[1:] {
-		c, err := x509.ParseCertificate(der)
-		if err != nil || !bytes.Equal(c.RawSubject, issuer) {
-			break
-		}
-		if c.NotAfter.Before(first.NotAfter) {
-			first = c
-		}
-		issuer = c.RawIssuer
-	}
-	return first
-}
-
-// Register adds a metric that says when the certificate of a listener expires.
-func (s *Server) Register(listener string, to prometheus.Registerer) {
-	to.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "fanfold_certificate_expiry_seconds", Help: "When the listener's certificate ends, in seconds since 1970.",
-		ConstLabels: prometheus.Labels{"listener": listener},
-	}, func() float64 { return float64(s.Expires().Unix()) }))
-}
-
-// FindingSource reports a listener whose certificate is about to expire, or whose files have become unusable.
+// FindingSource reports a listener whose certificate or CA is about to expire, or whose files have become unusable.
 func (s *Server) FindingSource(listener string) finding.Source {
 	return finding.Source{Name: finding.Certificate, Check: func() []finding.Finding {
-		findings := expiryFindings(listener, s.Config().Certificates[0]) // this also notices new files
+		findings := s.loaded().expiry.findings(listener)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.mu.failure == "" {
@@ -137,58 +113,6 @@ func (s *Server) FindingSource(listener string) finding.Source {
 	}}
 }
 
-// A certificate is a note from noteWithin before its expiry, when the supplied alert fires too, and a risk from riskWithin.
-const (
-	noteWithin = 14 * 24 * time.Hour
-	riskWithin = 24 * time.Hour
-)
-
-func expiryFindings(listener string, pair tls.Certificate) []finding.Finding {
-	first := firstToExpire(pair)
-	left := time.Until(first.NotAfter)
-	if left > noteWithin {
-		return nil
-	}
-	severity := finding.Note
-	if left <= riskWithin {
-		severity = finding.Risk
-	}
-	verb := "expires"
-	if left <= 0 {
-		severity = finding.Problem // this takes the node out of service, if the others have valid certificates
-		verb = "has expired"
-	}
-	which := "the certificate"
-	if first != pair.Leaf {
-		which = fmt.Sprintf("the CA certificate %q in the chain", first.Subject)
-	}
-	return []finding.Finding{{
-		Severity: severity, Name: listener,
-		What: fmt.Sprintf("%s of its %s listener %s at %s UTC, and new connections fail from then on", which, listener, verb, first.NotAfter.UTC().Format(time.DateTime)),
-		Fix:  "replace the certificate's file; the node reads it again without a restart",
-	}}
-}
-
-// soon is how long before its expiry the warnings about a certificate begin.
-const soon = 30 * 24 * time.Hour
-
-// Watch logs a warning once a day if the certificate expires within 30 days. It returns when ctx
-// ends.
-func (s *Server) Watch(ctx context.Context) {
-	day := time.NewTicker(24 * time.Hour)
-	defer day.Stop()
-	for {
-		if ends := s.Expires(); time.Until(ends) < soon {
-			s.log.Warn("the certificate ends soon: replace its file, which needs no restart", "ends", ends.Format(time.DateTime))
-		}
-		select {
-		case <-day.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
 // refresh reads the files if they have changed. Files that could not be used are read again even if
 // they look unchanged, because the repair may be a new mode or owner.
 func (s *Server) refresh() {
@@ -198,9 +122,9 @@ func (s *Server) refresh() {
 	if state == s.mu.seen && s.mu.failure == "" {
 		return
 	}
-	config, err := s.read()
+	files, err := s.read()
 	if err == nil && s.mu.check != nil {
-		err = s.mu.check(config.Certificates[0].Leaf)
+		err = s.mu.check(files.expiry.leaf)
 	}
 	if err != nil {
 		if state != s.mu.seen || err.Error() != s.mu.failure {
@@ -210,8 +134,8 @@ func (s *Server) refresh() {
 		return
 	}
 	s.mu.seen, s.mu.failure = state, ""
-	s.current.Store(config)
-	s.log.Warn("certificates were read again", "expires", firstToExpire(config.Certificates[0]).NotAfter.Format(time.DateOnly))
+	s.current.Store(files)
+	s.log.Warn("certificates were read again", "expires", files.expiry.own.NotAfter.Format(time.DateOnly))
 }
 
 // state returns a fingerprint of the files, which changes when one of them changes. Symbolic links
@@ -234,20 +158,24 @@ func (s *Source) state() string {
 	return b.String()
 }
 
-func (s *Server) read() (*tls.Config, error) {
+func (s *Server) read() (*loaded, error) {
 	pair, err := Pair(s.source)
 	if err != nil {
 		return nil, err
 	}
-	if first := firstToExpire(pair); time.Now().After(first.NotAfter) {
-		s.log.Warn("the certificate has expired, and clients will refuse it", "expired", first.NotAfter.Format(time.DateTime), "subject", first.Subject.String())
-	}
 	config := s.base.Clone()
 	config.Certificates = []tls.Certificate{pair}
+	var trusted []*x509.Certificate
 	if s.source.Authorities != "" || s.source.AuthoritiesPEM != "" {
-		if config.ClientCAs, err = Trusted(s.source); err != nil {
+		if trusted, err = read(s.source.Authorities, s.source.AuthoritiesPEM, s.source.AuthoritiesPassword); err != nil {
 			return nil, err
 		}
+		config.ClientCAs = poolOf(trusted)
 	}
-	return config, nil
+	files := &loaded{config, newExpiry(pair, trusted, x509.SystemCertPool)}
+	if own := files.expiry.own; time.Now().After(own.NotAfter) {
+		s.log.Error("the certificate has expired, so new connections fail: replace its file, which needs no restart",
+			"expired", own.NotAfter.Format(time.DateTime), "subject", own.Subject.String())
+	}
+	return files, nil
 }

@@ -157,7 +157,8 @@ func TestExpiryIsANoteAndThenARisk(t *testing.T) {
 }
 
 func TestExpiryIsTheEarliestOfTheChain(t *testing.T) {
-	ca := certtest.NewAuthority(t) // it expires in a day
+	ca := certtest.NewAuthority(t)
+	ca.Renew(t, 24*time.Hour)
 	read := func(file string) string {
 		data, err := os.ReadFile(file)
 		if err != nil {

@@ -175,11 +175,15 @@ func Trusted(source Source) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, err
 	}
+	return poolOf(list), nil
+}
+
+func poolOf(list []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, c := range list {
 		pool.AddCert(c)
 	}
-	return pool, nil
+	return pool
 }
 
 // Pool reads the certificates of authorities, from a file or a text.

@@ -67,6 +67,14 @@ func (i *Identity) Expires() time.Time {
 	return i.files.Expires()
 }
 
+// Expired returns an error with the remedy if the node cannot connect to others, because its certificate or its CA has expired.
+func (i *Identity) Expired() error {
+	if !i.required { // it connects without TLS instead
+		return nil
+	}
+	return i.files.Expired("PEER")
+}
+
 // Register adds a metric that says when the certificate expires.
 func (i *Identity) Register(listener string, to prometheus.Registerer) {
 	i.files.Register(listener, to)

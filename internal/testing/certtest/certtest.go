@@ -34,13 +34,35 @@ func NewAuthority(t testing.TB) *Authority {
 	a := &Authority{dir: t.TempDir(), key: newKey(t)}
 	a.cert = &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"}, IsCA: true, BasicConstraintsValid: true,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), KeyUsage: x509.KeyUsageCertSign,
+		NotBefore: time.Now().Add(-time.Hour), KeyUsage: x509.KeyUsageCertSign,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, a.cert, a.cert, a.key.Public(), a.key)
-	check(t, err)
 	a.File = filepath.Join(a.dir, "ca.pem")
-	check(t, os.WriteFile(a.File, block("CERTIFICATE", der), 0o600))
+	a.Renew(t, 10*365*24*time.Hour)
 	return a
+}
+
+// Renew replaces File with a certificate for the same key that has another lifetime.
+func (a *Authority) Renew(t testing.TB, lifetime time.Duration) {
+	t.Helper()
+	check(t, os.WriteFile(a.File, []byte(a.SignedBy(t, a, lifetime)), 0o600))
+}
+
+// SignedBy returns a certificate for the authority in PEM form. It is a root if issuer is the authority itself.
+func (a *Authority) SignedBy(t testing.TB, issuer *Authority, lifetime time.Duration) string {
+	t.Helper()
+	template := *a.cert
+	template.NotAfter = time.Now().Add(lifetime)
+	der, err := x509.CreateCertificate(rand.Reader, &template, issuer.cert, a.key.Public(), issuer.key)
+	check(t, err)
+	return string(block("CERTIFICATE", der))
+}
+
+// Open returns the authority whose certificate and ECDSA key are in two files. Renew replaces the first.
+func Open(t testing.TB, file, keyFile string) *Authority {
+	t.Helper()
+	pair, err := tls.LoadX509KeyPair(file, keyFile)
+	check(t, err)
+	return &Authority{File: file, cert: pair.Leaf, key: pair.PrivateKey.(*ecdsa.PrivateKey), dir: t.TempDir()}
 }
 
 func newKey(t testing.TB) *ecdsa.PrivateKey {

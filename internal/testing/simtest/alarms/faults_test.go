@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"github.com/fanfold/fanfold/internal/formats/setting"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/testing/amqpwire"
+	"github.com/fanfold/fanfold/internal/testing/certtest"
 	"github.com/fanfold/fanfold/internal/testing/crashfs"
 	"github.com/fanfold/fanfold/internal/testing/simtest"
 	"github.com/fanfold/fanfold/internal/testing/storetest"
@@ -63,6 +65,9 @@ var faults = []fault{
 	{"clock jump", raises("DeletionsPostponed"), `note \(clock\)`, one, wrongClock},
 	{"old certificate", raises("CertificateExpiresSoon"), `note \(certificate\)`, one, certificateFor(13 * 24 * time.Hour)},
 	{"expired certificate", outage("CertificateExpired"), "", one, certificateFor(time.Minute)},
+	{"old CA of the nodes", raises("CertificateExpiresSoon"), `note \(certificate\).*CA.*PEER`, three, peerCAFor(13 * 24 * time.Hour)},
+	{"expired CA of the nodes", outage("CertificateExpired"), `problem \(certificate\).*CA.*PEER`, three, peerCAFor(time.Minute)},
+	{"expired client CA", outage("CertificateExpired"), `warning \(certificate\).*CA.*AMQP`, setup{alone: true, clientCA: true}, expiredClientCA},
 
 	// Storage
 	{"full disks", outage("NodeProblem"), `problem \(disk\)`, three, fullDisks},
@@ -245,6 +250,25 @@ func certificateFor(lifetime time.Duration) func(*stage) func() {
 		issue(lifetime)
 		return func() { issue(90 * 24 * time.Hour) }
 	}
+}
+
+// peerCAFor gives the CA in each node's ca.crt that lifetime. The nodes' own certificates last for a year.
+func peerCAFor(lifetime time.Duration) func(*stage) func() {
+	return func(s *stage) func() {
+		renew := func(lifetime time.Duration) {
+			for id := range s.Nodes {
+				file := filepath.Join(s.secrets, fmt.Sprint("node-", id+1), "ca.crt")
+				certtest.Open(s.T, file, filepath.Join(s.secrets, "ca.key")).Renew(s.T, lifetime)
+			}
+		}
+		renew(lifetime)
+		return func() { renew(90 * 24 * time.Hour) }
+	}
+}
+
+func expiredClientCA(s *stage) func() {
+	s.clientCA.Renew(s.T, time.Minute)
+	return func() { s.clientCA.Renew(s.T, 90*24*time.Hour) }
 }
 
 func fullDisks(s *stage) func() {

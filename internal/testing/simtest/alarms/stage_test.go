@@ -61,7 +61,9 @@ type stage struct {
 	store   *storetest.Store // of tiered storage
 
 	authority   *certtest.Authority
-	certificate string // the file of the Kafka listeners. The other ports have another
+	clientCA    *certtest.Authority // the AMQP port trusts it, if setup.clientCA is set
+	secrets     string              // the directory of fanfold cluster init-tls
+	certificate string              // the file of the Kafka listeners. The other ports have another
 	tls         *tls.Config
 	web         *http.Transport
 
@@ -72,6 +74,7 @@ type stage struct {
 type setup struct {
 	alone          bool // there is one node, which is simulated much faster
 	noBackup       bool
+	clientCA       bool
 	featureLevel   uint16 // the highest that the nodes offer at first; 0: all
 	maxConnections int    // 0: the default
 	maxOpenFiles   int    // limits the connections of all ports together; 0: no limit
@@ -87,7 +90,7 @@ func simulate(t *testing.T, setup setup, test func(*stage)) {
 		t.Skip("franz-go's groups and transactions run in virtual time only with the build tag synctests")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		s := &stage{log: &warnings{}, store: storetest.New(), authority: certtest.NewAuthority(t)}
+		s := &stage{log: &warnings{}, store: storetest.New(), authority: certtest.NewAuthority(t), clientCA: certtest.NewAuthority(t), secrets: t.TempDir()}
 		s.certificate = s.authority.Issue(t, pkix.Name{CommonName: "node"})
 		s.tls = s.authority.Client(t, "")
 		cfg := s.config(t, setup)
@@ -111,7 +114,7 @@ func simulate(t *testing.T, setup setup, test func(*stage)) {
 // config secures all ports as `fanfold serve --secure` does, and undoes the simulation's extreme settings.
 func (s *stage) config(t *testing.T, setup setup) simtest.Config {
 	cfg := simtest.Config{
-		Seed: longtest.Seed(t), Nodes: 3, Secrets: t.TempDir(), Store: s.store, Trace: simtest.NewTrace(s.log),
+		Seed: longtest.Seed(t), Nodes: 3, Secrets: s.secrets, Store: s.store, Trace: simtest.NewTrace(s.log),
 		HTTP: true, SQS: true, AMQP: true, Metrics: true, Space: s.disks.space, FS: s.disks.wrap,
 	}
 	if setup.alone {
@@ -142,6 +145,9 @@ func (s *stage) config(t *testing.T, setup setup) simtest.Config {
 		c.Web.Keystore = other
 		c.Gateways.SQS = configs.GatewayPort{Keystore: other}
 		c.Gateways.AMQP = configs.GatewayPort{Keystore: other}
+		if setup.clientCA {
+			c.Gateways.AMQP.Truststore = s.clientCA.File
+		}
 	}
 	return cfg
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -66,8 +67,20 @@ func newQueueSwitch(a *app, pause bool, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
+// parseOffsets reads one offset, or a range that includes both ends.
+func parseOffsets(text string) (first, last int64, ok bool) {
+	from, to, isRange := strings.Cut(text, "-")
+	if !isRange {
+		to = from
+	}
+	first, firstErr := strconv.ParseInt(from, 0, 64)
+	last, lastErr := strconv.ParseInt(to, 0, 64)
+	return first, last, firstErr == nil && lastErr == nil && first <= last
+}
+
 func newQueuePurge(a *app) *cobra.Command {
 	var yes, dryRun, dead bool
+	var offsets string
 	only := jobs.Span{}
 	cmd := &cobra.Command{
 		Use:   "purge NAME",
@@ -80,7 +93,8 @@ With --dead-letters, the command discards this queue's dead letters instead.
 Other groups' dead letters in the same topic are kept.
 
 To discard one job, use "fanfold job cancel", or "fanfold job delete" if the job
-is dead.
+is dead. --partition and --offset discard records without reading them, which
+lets a queue continue after a damaged batch.
 
 In a terminal, the command asks for confirmation unless you pass --yes. Without
 a terminal, as in a script, it does not ask. Use --dry-run to see what would be
@@ -93,9 +107,9 @@ removed.`,
 		ValidArgsFunction: a.completeQueues,
 	}
 	queue := addQueueGroup(a, cmd)
-	cmd.Flags().Int32VarP(&only.Partition, "partition", "p", 0, "`number` of the partition of a single job")
+	cmd.Flags().Int32VarP(&only.Partition, "partition", "p", 0, "`number` of the partition for --offset")
 	cmd.Flags().BoolVar(&dead, "dead-letters", false, "discard the queue's dead letters instead of its waiting jobs")
-	cmd.Flags().Int64Var(&only.First, "offset", 0, "`offset` of a single record in this queue's own topic")
+	cmd.Flags().StringVar(&offsets, "offset", "", "`offset` of a single record in this queue's own topic, or a range such as 17-20")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show how many jobs would be discarded")
 	isJSON := addOutput(cmd)
@@ -104,8 +118,10 @@ removed.`,
 		if one := cmd.Flags().Changed("offset"); one != cmd.Flags().Changed("partition") {
 			return usagef("a single job needs both --partition and --offset")
 		} else if one {
-			if job, only.Last = &only, only.First; only.First < 0 || only.Partition < 0 {
-				return usagef("--partition and --offset must be 0 or more")
+			job = &only
+			var ok bool
+			if only.First, only.Last, ok = parseOffsets(offsets); !ok || only.Partition < 0 {
+				return usagef("--partition and --offset must be 0 or more, and a range must be written as FIRST-LAST")
 			}
 		}
 		question := fmt.Sprintf("Discard the jobs of %s that no worker has?", q)

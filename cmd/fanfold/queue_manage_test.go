@@ -100,6 +100,14 @@ func TestQueueManagement(t *testing.T) {
 		t.Errorf("after all were purged: %s", states)
 	}
 
+	succeed(t, "", "queue", "create", "ranges", "--partitions", "1")
+	succeed(t, "a\nb\nc\nd\ne\n", "produce", "ranges")
+	want(t, succeed(t, "", "queue", "purge", "ranges", "-p", "0", "--offset", "2"), "purged: 1 job\n")
+	want(t, succeed(t, "", "queue", "purge", "ranges", "-p", "0", "--offset", "1-3", "--dry-run"), "would be purged: 2 jobs\n")
+	want(t, succeed(t, "", "queue", "purge", "ranges", "-p", "0", "--offset", "1-3"), "purged: 2 jobs\n")
+	for _, bad := range []string{"-1", "3-1", "1-", "x"} {
+		fail(t, exitUsage, "FIRST-LAST", "", "queue", "purge", "ranges", "-p", "0", "--offset="+bad)
+	}
 	fail(t, exitUsage, "needs both", "", "queue", "purge", "q", "--offset", "2")
 	fail(t, exitFailed, "has not started reading partition 7", "", "queue", "purge", "q", "--offset", "2", "--partition", "7")
 }

@@ -100,7 +100,8 @@ func (n *Node) damageFindings() []finding.Finding {
 	return []finding.Finding{{
 		Severity: finding.Problem,
 		What:     fmt.Sprintf("it has the only replica of %s with damaged records, at which readers stop (%v)", units.Plural(damaged, "partition"), cause),
-		Fix:      `restore a backup, or save what is intact; see docs/operation/disks.md, "Damaged files"`,
+		Fix: `see docs/operation/disks.md, "Damage without other replicas". A queue can continue without the damaged jobs: ` +
+			"while its workers wait, fanfold queue describe shows the fanfold queue purge command for exactly those jobs",
 	}}
 }
 

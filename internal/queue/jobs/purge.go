@@ -107,15 +107,20 @@ func PurgeBefore(ctx context.Context, c Cluster, q Queue, ends Cursor) (removed 
 // countSpanStates counts the records of a span as a partition's are counted.
 func countSpanStates(ctx context.Context, c Cluster, q Queue, s Span) (QueuePartition, error) {
 	p := QueuePartition{Partition: s.Partition}
-	runs, err := c.Runs(ctx, q, queuewire.RunsOf{Partition: s.Partition, From: s.First, Most: 1})
-	if err != nil {
-		return p, err
-	}
 	counts := map[queuewire.State]int64{}
-	for _, run := range runs {
-		if run.First <= s.First && s.Last <= run.Last {
-			counts[run.State] = s.Last - s.First + 1
+	for from := s.First; from <= s.Last; {
+		most := int32(min(s.Last-from, queuewire.MostRuns-1) + 1)
+		runs, err := c.Runs(ctx, q, queuewire.RunsOf{Partition: s.Partition, From: from, Most: most})
+		if err != nil {
+			return p, err
 		}
+		for _, run := range runs {
+			counts[run.State] += max(0, min(run.Last, s.Last)-max(run.First, from)+1)
+		}
+		if len(runs) == 0 || runs[len(runs)-1].Last < from {
+			break
+		}
+		from = runs[len(runs)-1].Last + 1
 	}
 	p.Ready, p.Delayed = new(counts[queuewire.Ready]), new(counts[queuewire.Delayed])
 	p.Locked, p.Blocked = new(counts[queuewire.Locked]), new(counts[queuewire.Blocked])

@@ -2,10 +2,14 @@ package sharehub
 
 import (
 	"errors"
+	"fmt"
+	"sort"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/log"
+	"github.com/fanfold/fanfold/partition"
 	"github.com/fanfold/fanfold/protocol"
 	"github.com/fanfold/fanfold/protocol/record"
 )
@@ -51,4 +55,30 @@ func (p *Partition) checkBatches(k *logScan, r log.Range) error {
 		}
 	}
 	return nil
+}
+
+// readRemedy returns the remedy for a queue that cannot read from an offset on. Only a person may give up jobs, so a queue
+// never skips a damaged batch by itself. The caller holds mu.
+func (p *Partition) readRemedy(first int64) string {
+	damage := p.damageAt(first)
+	if damage == "" {
+		return "check the log and the disk of the partition's leader"
+	}
+	// The damaged header cannot be trusted to tell where its batch ends. But the log reports the same place and cause for
+	// exactly those offsets that the damage hides.
+	hidden := sort.Search(int(p.log.HighWatermark()-first), func(i int) bool { return p.damageAt(first+int64(i)) != damage })
+	q := queuewire.Queue{Topic: p.hub.topicName(p.key), Group: p.key.Group}
+	return fmt.Sprintf("if the partition has other replicas, wait until one of them leads. Otherwise see docs/operation/disks.md, "+
+		"or discard the damaged jobs, so that the later ones run: fanfold queue purge %s --partition %d --offset %d-%d",
+		q.Args(), p.key.Partition, first, first+int64(max(hidden, 1))-1)
+}
+
+// damageAt returns the log's description of the damage that keeps it from reading an offset, or "".
+func (p *Partition) damageAt(offset int64) string {
+	r := p.log.Read(partition.FetchRequest{Offset: offset, MaxBytes: 1, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, Again: true})
+	r.Records.Release()
+	if !errors.Is(r.Err, kerr.CorruptMessage) {
+		return ""
+	}
+	return r.Err.Error()
 }

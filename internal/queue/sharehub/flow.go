@@ -24,6 +24,7 @@ type flowMeter struct {
 	fetchWait   time.Duration
 	failedTakes int64
 	failure     error // of the last of them
+	failedAt    int64 // the offset from which that take has read
 }
 
 func (m *flowMeter) add(c *share.Counters) {
@@ -31,9 +32,10 @@ func (m *flowMeter) add(c *share.Counters) {
 	m.removed += c.Expired + c.Overflowed // a replaced record has a successor, which waits instead
 }
 
-func (m *flowMeter) addFailure(err error) {
+func (m *flowMeter) addFailure(offset int64, err error) {
 	m.failedTakes++
 	m.failure = err
+	m.failedAt = offset
 }
 
 // addAnswer records the limiter's answer for a key, or for the whole queue, that a worker waits for.
@@ -103,9 +105,9 @@ func (p *Partition) obstacle() (cause, remedy string) {
 	switch {
 	case p.mu.flow.failure != nil:
 		_, text := protocol.ErrorOf(p.mu.flow.failure)
-		return "the next jobs cannot be read: " + text, "check the log and the disk of the partition's leader"
+		return "the next jobs cannot be read: " + text, p.readRemedy(p.mu.flow.failedAt)
 	case p.mu.claims.failure != "" && p.unclaimed():
-		return "the ids of new jobs cannot be read: " + p.mu.claims.failure, ""
+		return "the ids of new jobs cannot be read: " + p.mu.claims.failure, p.readRemedy(p.mu.claims.to)
 	case p.limiterSilent():
 		return "its limits cannot be checked, because __share_group_limits accepts no writes", "check the nodes with: fanfold cluster status"
 	case p.mu.resultsFailure != "":

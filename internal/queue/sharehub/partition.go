@@ -266,7 +266,7 @@ func (p *Partition) take(now time.Time, f *Fetch) (Taken, error) {
 			}
 		}
 		if err != nil {
-			p.mu.flow.addFailure(err)
+			p.mu.flow.addFailure(first, err)
 			return Taken{}, err
 		}
 		if taken := p.acquire(now, f, limits, k, records); len(taken.Deliveries) > 0 {

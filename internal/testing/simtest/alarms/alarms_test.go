@@ -19,6 +19,8 @@ import (
 type symptoms struct {
 	// alerts are the names of those that must fire together, without "Fanfold". If none of them pages, no other may.
 	alerts string
+	// label, if set, must be among the labels of a firing alert, such as listener="SQS".
+	label string
 	// stopsClients is set if clients that do nothing wrong cannot write or read. One of the alerts must then page.
 	stopsClients bool
 }
@@ -94,6 +96,9 @@ func namesOf(alerts []alerttest.Alert) (names []string) {
 func (w watch) awaitAlerts(want symptoms) {
 	w.t.Helper()
 	w.await(want.alerts+" fire", func(firing []alerttest.Alert) bool {
+		if !slices.ContainsFunc(firing, func(a alerttest.Alert) bool { return strings.Contains(a.Labels, want.label) }) {
+			return false
+		}
 		names := namesOf(firing)
 		return !slices.ContainsFunc(strings.Fields(want.alerts), func(name string) bool { return !slices.Contains(names, name) })
 	})

@@ -44,6 +44,11 @@ var (
 func raises(alerts string) symptoms { return symptoms{alerts: alerts} }
 func outage(alerts string) symptoms { return symptoms{alerts: alerts, stopsClients: true} }
 
+// refusedAt needs the label, because the ports share their files, and so the operator's Kafka client is refused too.
+func refusedAt(listener string) symptoms {
+	return symptoms{alerts: "ConnectionsRefused", label: fmt.Sprintf("listener=%q", listener), stopsClients: true}
+}
+
 var faults = []fault{
 	// Nodes and the network
 	{"node down", raises("NodeDown PartitionsUnderReplicated"), "problem.*node 3", three, nodesDown(3)},
@@ -57,9 +62,9 @@ var faults = []fault{
 	{"slow node", raises("NodeSlow"), "problem.*node 3.*to respond", three, slowNode},
 	{"freezing node", raises("NodesSuspectEachOther"), "", three, freezingNode},
 	{"leaked connections", outage("ConnectionsRefused"), "", setup{alone: true, maxConnections: 20}, leakedConnections},
-	{"leaked AMQP connections", outage("ConnectionsRefused"), "", fewFiles, leakedAMQPConnections},
-	{"leaked SQS connections", outage("ConnectionsRefused"), "", fewFiles, leakingRequests(sqsQueue)},
-	{"leaked HTTP connections", outage("ConnectionsRefused"), "", fewFiles, leakingRequests(httpQueue)},
+	{"leaked AMQP connections", refusedAt("AMQP"), "", fewFiles, leakedAMQPConnections},
+	{"leaked SQS connections", refusedAt("SQS"), "", fewFiles, leakingRequests(sqsQueue)},
+	{"leaked HTTP connections", refusedAt("HTTP"), "", fewFiles, leakingRequests(httpQueue)},
 	{"wrong job name", raises("NotMonitored"), "", setup{alone: true, job: "brokers"}, wrongJobName},
 	{"wrong clock", raises("ClockSkew"), `risk \(clock\)`, three, wrongClock},
 	{"clock jump", raises("DeletionsPostponed"), `note \(clock\)`, one, wrongClock},

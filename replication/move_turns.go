@@ -14,6 +14,10 @@ const (
 	// often a handover, so thousands at once would delay heartbeats until healthy nodes are suspected.
 	movesAtOnce = 16
 
+	// balancingAtOnce replaces movesAtOnce for moves that repair nothing. Moves of small partitions are limited by the
+	// CPU, so more of them at a time gain little, and make clients and handovers wait behind them.
+	balancingAtOnce = 4
+
 	// turnLasts is how long a move keeps its turn without progress.
 	turnLasts = 10 * time.Second
 )
@@ -42,6 +46,7 @@ type queuedMove struct {
 	group *Group
 	moveState
 	hasTurn    bool
+	announced  bool      // the value of hasTurn that the group knows
 	stalled    bool      // it has lost a turn for lack of progress, and has made none since
 	progressed time.Time // when it got its turn, or made progress after that
 }
@@ -67,6 +72,7 @@ func (t *moveTurns) ask(g *Group) {
 // run owns the queue of moves.
 func (t *moveTurns) run(ctx context.Context) {
 	var queue []*queuedMove
+	var checkedAll time.Time
 	for {
 		var again <-chan time.Time
 		if len(queue) > 0 {
@@ -78,6 +84,7 @@ func (t *moveTurns) run(ctx context.Context) {
 		case <-t.due:
 		case <-again:
 		}
+		known := len(queue)
 		t.mu.Lock()
 		for _, g := range t.mu.asked {
 			queue = append(queue, &queuedMove{group: g})
@@ -86,12 +93,22 @@ func (t *moveTurns) run(ctx context.Context) {
 		t.mu.Unlock()
 
 		now := time.Now()
-		for _, m := range queue {
-			m.observe(m.group.checkMove(), now)
+		// Each move that ends wakes this loop, so locking all waiting groups each time would be quadratic.
+		checkAll := now.Sub(checkedAll) >= movePause
+		if checkAll {
+			checkedAll = now
+		}
+		for at, m := range queue {
+			if checkAll || m.hasTurn || at >= known {
+				m.observe(m.group.checkMove(), now)
+			}
 		}
 		queue = assignTurns(queue, now)
 		for _, m := range queue {
-			m.group.setTurn(m.hasTurn)
+			if m.hasTurn != m.announced {
+				m.group.setTurn(m.hasTurn)
+				m.announced = m.hasTurn
+			}
 		}
 	}
 }
@@ -129,10 +146,14 @@ func assignTurns(queue []*queuedMove, now time.Time) []*queuedMove {
 	othersStall := slices.ContainsFunc(queue, func(m *queuedMove) bool { return m.stalled && m.stage < balancing })
 	for _, stage := range []moveStage{finishing, restoring, balancing} {
 		working := byStage[stage]
+		limit := movesAtOnce
+		if stage == balancing {
+			limit = balancingAtOnce
+		}
 		if stage == balancing && !othersStall {
 			working += byStage[finishing] + byStage[restoring]
 		}
-		for ; working < movesAtOnce; working++ {
+		for ; working < limit; working++ {
 			m := nextInLine(queue, stage, byNode)
 			if m == nil {
 				break

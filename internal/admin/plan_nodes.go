@@ -122,13 +122,15 @@ func PlanDecommission(ctx context.Context, c *Client, id int32) (*Plan, error) {
 	if leaving := n.Replicas - len(p.Moves); leaving > 0 {
 		p.About = append(p.About, fmt.Sprintf("%s on the way off node %d already.", areText(leaving), id))
 	}
+	var markLate func(context.Context) error
 	if n.Replicas == 0 {
+		markLate = p.before
 		p.About = append(p.About, fmt.Sprintf("Node %d holds nothing, and leaves the cluster.", id))
 		p.AtOnce, p.before = true, nil
 	}
 	drains := p.before != nil || n.draining()
 	p.after = func(ctx context.Context, watch func(MoveStatus) error) error {
-		return leaveCluster(ctx, c, id, drains, watch)
+		return leaveCluster(ctx, c, id, drains, markLate, watch)
 	}
 	p.Done = fmt.Sprintf("Node %d has left the cluster; if its process runs, it ends by itself.\nDisable its service, so that it is not started again.\n", id)
 	return p, nil
@@ -158,7 +160,8 @@ func planMovesOff(ctx context.Context, c *Client, id int32) (*Plan, error) {
 
 // leaveCluster removes a node from the cluster. Replicas that were created on it since the
 // plan was made are moved first. If the node was draining, it leaves only while it still is.
-func leaveCluster(ctx context.Context, c *Client, id int32, drains bool, watch func(MoveStatus) error) error {
+// mark, if not nil, makes a node draining that was empty and so did not need that.
+func leaveCluster(ctx context.Context, c *Client, id int32, drains bool, mark func(context.Context) error, watch func(MoveStatus) error) error {
 	for {
 		p, err := planMovesOff(ctx, c, id)
 		if err != nil {
@@ -167,6 +170,12 @@ func leaveCluster(ctx context.Context, c *Client, id int32, drains bool, watch f
 		n := p.view.node(id)
 		if drains && n.Draining != nil && !*n.Draining {
 			return fmt.Errorf("node %d stays, because its decommissioning was cancelled", id)
+		}
+		if !drains && len(p.Moves) > 0 && mark != nil { // another decommission has sent it replicas
+			if err := mark(ctx); err != nil {
+				return err
+			}
+			drains = true
 		}
 		if !drains && len(p.Moves) > 0 && n.Draining != nil && !*n.Draining { // it was down, and could not be marked
 			return fmt.Errorf("node %d stays, because it is running again and has been given replicas; to remove it anyway, run the command again", id)

@@ -81,6 +81,26 @@ func TestOverlappingDecommissionsFinish(t *testing.T) {
 	}
 }
 
+func TestEmptyNodeLeavesAlthoughAnotherDecommissionFillsIt(t *testing.T) {
+	longtest.FromCI(t, "its simulation of a cluster takes seconds")
+	onClusterWithQueues(t, 5, 0, func(ctx context.Context, t *testing.T, _ *Cluster, cl *admin.Client) {
+		empty, err := admin.PlanDecommission(ctx, cl, 2)
+		if err != nil || !empty.AtOnce {
+			t.Fatalf("%+v, %v", empty, err)
+		}
+		if _, err := cl.Admin.CreateTopic(ctx, 5, 3, nil, "orders"); err != nil {
+			t.Fatal(err)
+		}
+		other, err := admin.PlanDecommission(ctx, cl, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(carryOutPlan(ctx, cl, other), carryOutPlan(ctx, cl, empty)); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 func TestRebalanceReturnsQueuesToTheLeaderOfTheirState(t *testing.T) {
 	longtest.FromCI(t, "its simulation of a cluster takes seconds")
 	const queues = 6

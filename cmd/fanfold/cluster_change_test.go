@@ -87,6 +87,23 @@ func TestDecommissionEndsWhenTheNodeIsKept(t *testing.T) {
 	}
 }
 
+func TestDecommissionWaitsForAHandover(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 4)
+	s.topic("orders", 0, []int32{1, 2, 3})
+	s.Lock()
+	p := s.partitions[admin.TopicPartition{Topic: "orders"}]
+	p.leader = -1
+	looks := 0
+	s.step = func() {
+		if looks++; looks > 2 { // each look lists the moves twice
+			p.leader = 1
+		}
+	}
+	s.Unlock()
+	want(t, succeed(t, "", "cluster", "decommission", "2"), "1 partition to change")
+}
+
 func TestDecommissionDoesNotWaitForAnUnrelatedMove(t *testing.T) {
 	t.Parallel()
 	s := newScripted(t, 5)

@@ -4,14 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/fanfold/fanfold/cluster/plan"
 	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/text/units"
+	"github.com/fanfold/fanfold/internal/wait"
 )
 
 // take adds the moves of a planner.
@@ -136,8 +140,30 @@ func PlanDecommission(ctx context.Context, c *Client, id int32) (*Plan, error) {
 	return p, nil
 }
 
+// electing reports whether a partition with a replica on the node has no leader, although most of its replicas are up.
+func (v *Cluster) electing(id int32) (found bool) {
+	v.eachPartition(func(_ TopicPartition, d kadm.PartitionDetail) {
+		if d.Leader < 0 && slices.Contains(d.Replicas, id) {
+			down := slices.DeleteFunc(slices.Clone(d.Replicas), v.up)
+			found = found || 2*len(down) < len(d.Replicas)
+		}
+	})
+	return found
+}
+
+// gatherAfterElections is gatherForPlan, but waits a while for the node's partitions to have leaders. While other moves
+// are under way, some partition is often between two leaders, which must not be taken for the loss of its majority.
+func gatherAfterElections(ctx context.Context, c *Client, id int32) (*Cluster, error) {
+	for began := time.Now(); ; {
+		v, err := gatherForPlan(ctx, c)
+		if err != nil || !v.electing(id) || time.Since(began) >= min(handoverPatience, c.options.Timeout) || !wait.For(ctx, electionPause) {
+			return v, err
+		}
+	}
+}
+
 func planMovesOff(ctx context.Context, c *Client, id int32) (*Plan, error) {
-	v, err := gatherForPlan(ctx, c)
+	v, err := gatherAfterElections(ctx, c, id)
 	if err != nil {
 		return nil, err
 	}

@@ -40,6 +40,9 @@ const (
 	mostBufferedWait = 30 * time.Second
 	// flushTime is enough to read and refuse all buffered requests.
 	flushTime = 500 * time.Millisecond
+	// drainedAfter is how long a connection must be read without a wait until its earlier waits no longer count. The requests
+	// that they delayed have left the sockets by then.
+	drainedAfter = 5 * time.Second
 )
 
 var errWaitedTooLong = protocol.Errorf(kerr.NotEnoughReplicas, "the replicas are overloaded, and this request would time out before they have it")
@@ -48,12 +51,18 @@ var errWaitedTooLong = protocol.Errorf(kerr.NotEnoughReplicas, "the replicas are
 type bufferAge struct {
 	waited     time.Duration // for the window
 	read       int           // bytes in the same period
+	lastWait   time.Time     // when the last wait ended
 	flushUntil time.Time     // zero unless requests are being refused
 }
 
 // addWait counts a wait for the window that has just ended.
 func (b *bufferAge) addWait(began time.Time) {
 	now := time.Now()
+	if began.Sub(b.lastWait) >= drainedAfter {
+		b.waited = 0
+		b.read = 0
+	}
+	b.lastWait = now
 	b.waited += now.Sub(began)
 	if b.waited >= mostBufferedWait {
 		*b = bufferAge{flushUntil: now.Add(flushTime)}

@@ -85,3 +85,42 @@ func TestRequestsThatWouldTimeOutInTheSocketAreRefused(t *testing.T) {
 		}
 	})
 }
+
+// Each of these bursts is read long before its timeout, although the waits add up to more than mostBufferedWait.
+func TestSeparateShortStallsRefuseNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newTestNode(t)
+		node.topic("t", 1, nil)
+		replica := node.replica("t", 0)
+		s := pipeServer(t, node, Config{})
+		c := dialPipe(t, s)
+		req := produceRequest("t", 0, -1, testBatch(t, "x"))
+		req.TimeoutMillis = 30_000
+		for stall := range 20 {
+			replica.setHold(true)
+			var frames []byte
+			var ids []int32
+			for range s.cfg.MaxPipelined + 10 {
+				frame, id := c.encode(req)
+				frames = append(frames, frame...)
+				ids = append(ids, id)
+			}
+			go func() { _, _ = c.nc.Write(frames) }() // if it fails, responses are missing
+			wait.For(t.Context(), 2*time.Second)
+			replica.setHold(false)
+			replica.release()
+			refused := 0
+			for _, id := range ids {
+				if producedPartition(t, c.receive(req, id)).ErrorCode != 0 {
+					refused++
+				}
+			}
+			if refused > 0 {
+				t.Errorf("%d requests are refused after stall %d", refused, stall+1)
+			}
+			wait.For(t.Context(), time.Minute)
+		}
+		must(t, c.nc.Close())
+		closeServer(t, s, node)
+	})
+}

@@ -20,7 +20,7 @@ The node keeps its replicas, and still votes and serves requests. It leads a
 partition only if no other node can. Use this before maintenance, or for a node
 that its clients cannot reach.
 
-You need permission to alter the cluster's configs.`,
+You need permission to alter the cluster's configs and to describe all topics.`,
 		Example: `  fanfold cluster demote 3
   fanfold cluster demote 3 --undo`,
 		Args:              withUsage(cobra.ExactArgs(1)),

@@ -45,6 +45,10 @@ func Demote(ctx context.Context, c *Client, id int32, demoted bool, progress fun
 	if v.node(id) == nil {
 		return nil, fmt.Errorf("the cluster has no node %d: its nodes are %s", id, JoinIDs(v.nodeIDs()))
 	}
+	if d := v.node(id).demotion; !demoted && d.IsAutomatic() {
+		f := d.Finding(id)
+		return nil, fmt.Errorf("the demotion of node %d is automatic and cannot be undone: %s; %s", id, f.What, f.Fix)
+	}
 	if err := c.setNodeFlag(ctx, id, demotion.Setting, demoted, c.askAny); err != nil {
 		return nil, err
 	}

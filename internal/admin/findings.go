@@ -44,7 +44,9 @@ func (v *Cluster) gatherFindings(ctx context.Context, c *Client) {
 		resp, err := c.ask(ctx, n.ID, req)
 		if err == nil {
 			n.reported, n.reportsFindings, err = findingwire.Of(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
-			n.reported = slices.DeleteFunc(n.reported, func(f finding.Finding) bool { return f.Source == finding.Demotion }) // see Node.findings
+		}
+		if n.Demoted != "" { // see Node.findings
+			n.reported = slices.DeleteFunc(n.reported, func(f finding.Finding) bool { return f.Source == finding.Demotion })
 		}
 		if err != nil {
 			n.Problem = cmp.Or(n.Problem, noAnswer(err))

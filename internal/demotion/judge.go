@@ -111,6 +111,14 @@ func (h *history) wanted() Demotion {
 	return h.slow
 }
 
+// Slowness returns why a node is slow, whether or not it can be demoted. It is zero if the node is not slow.
+func (j *Judge) Slowness(id int32) Demotion {
+	if h := j.histories[id]; h != nil {
+		return h.slow
+	}
+	return Demotion{}
+}
+
 // Decide returns the automatic demotions that must change. A zero value ends one. current has all demotions in the metadata.
 //
 // mayEnd must be false for a new leader of the metadata, because its judge may have missed incidents: its node may

@@ -80,34 +80,50 @@ func Change(node *cluster.Node, d Demotion) cluster.DefinitionChange {
 
 // Finding describes the demotion of a node for its operator.
 func (d Demotion) Finding(node int32) finding.Finding {
-	const (
-		demoted = "it is demoted and leads only what no other node can, because "
-		returns = "; it gets its leaderships back by itself"
-	)
-	own := time.Duration(d.Millis) * time.Millisecond
-	others := time.Duration(max(d.OthersMillis, 1)) * time.Millisecond
+	const demoted = "it is demoted and leads only what no other node can, because "
 	f := finding.Finding{Severity: finding.Problem, Source: finding.Demotion}
-	switch d.Cause {
-	case ByOperator:
+	switch what, fix := d.slowness(); {
+	case what != "":
+		f.What = demoted + what
+		f.Fix = fix + "; it gets its leaderships back by itself"
+	case d.Cause == ByOperator:
 		f.Severity = finding.Note
 		f.What = demoted + "an operator has set " + Setting
 		f.Fix = fmt.Sprintf("to undo that: fanfold cluster demote %d --undo", node)
-	case SlowDisk:
-		f.What = fmt.Sprintf(demoted+"its disk is slow: a sync took %v, against %v on the other nodes", own, others)
-		f.Fix = "check its disk, and what else uses it" + returns
-	case SlowProcess:
-		f.What = fmt.Sprintf(demoted+"its process stalls: it woke up %v late, against %v on the other nodes", own, others)
-		f.Fix = "check its CPU limit, its memory and what else runs on its machine" + returns
-	case SlowResponses:
-		f.What = fmt.Sprintf(demoted+"it responds slowly: a round trip took %v, against %v between the other nodes", own, others)
-		f.Fix = "check its network link" + returns
-	case SlowLink:
-		f.What = fmt.Sprintf(demoted+"its network is slow: 1 MiB took at least %v, against %v between the other nodes", own, others)
-		f.Fix = "check its network link, and what else uses it" + returns
 	default:
 		f.Severity = finding.Warning
 		f.What = demoted + "it has repeatedly been unreachable or slow"
 		f.Fix = "look for the cause in its log and its network; it gets its leaderships back after at most ten stable minutes"
 	}
 	return f
+}
+
+// UndemotedFinding describes a node that is slow for d's cause, but still leads.
+func (d Demotion) UndemotedFinding(node int32) finding.Finding {
+	what, fix := d.slowness()
+	return finding.Finding{
+		Severity: finding.Problem, Source: finding.Demotion, What: "it still leads partitions, although " + what,
+		Fix: fmt.Sprintf("%s; the cluster demotes only a minority of its nodes, so undo another demotion or run: fanfold cluster demote %d", fix, node),
+	}
+}
+
+// slowness returns what was measured and what to check, or nothing if the cause is not a slowness.
+func (d Demotion) slowness() (what, fix string) {
+	own := time.Duration(d.Millis) * time.Millisecond
+	others := time.Duration(max(d.OthersMillis, 1)) * time.Millisecond
+	switch d.Cause {
+	case SlowDisk:
+		return fmt.Sprintf("its disk is slow: a sync took %v, against %v on the other nodes", own, others),
+			"check its disk, and what else uses it"
+	case SlowProcess:
+		return fmt.Sprintf("its process stalls: it woke up %v late, against %v on the other nodes", own, others),
+			"check its CPU limit, its memory and what else runs on its machine"
+	case SlowResponses:
+		return fmt.Sprintf("it responds slowly: a round trip took %v, against %v between the other nodes", own, others),
+			"check its network link"
+	case SlowLink:
+		return fmt.Sprintf("its network is slow: 1 MiB took at least %v, against %v between the other nodes", own, others),
+			"check its network link, and what else uses it"
+	}
+	return "", ""
 }

@@ -94,6 +94,7 @@ func (n *Node) runJudge(ctx context.Context, h *Health) {
 	for wait.For(ctx, demotion.Interval) {
 		image := n.Image()
 		if image.FeatureLevel() < demotion.Level || !n.HearsMajority() || h.Withdrawn() {
+			n.reports.slowness.Store(nil)
 			continue
 		}
 		var nodes []demotion.Node
@@ -103,6 +104,11 @@ func (n *Node) runJudge(ctx context.Context, h *Health) {
 			current[member.ID] = demotion.Of(image, member.ID)
 		}
 		judge.Observe(nodes)
+		if own := judge.Slowness(n.opts.NodeID); own.Cause != "" {
+			n.reports.slowness.Store(&own)
+		} else {
+			n.reports.slowness.Store(nil)
+		}
 		if n.Controller() != n.opts.NodeID {
 			leads = 0
 			continue
@@ -127,9 +133,11 @@ func (n *Node) storeDemotions(ctx context.Context, changes []cluster.DefinitionC
 }
 
 func (n *Node) demotionFindings() []finding.Finding {
-	d := demotion.Of(n.Image(), n.opts.NodeID)
-	if d.Cause == "" {
-		return nil
+	if d := demotion.Of(n.Image(), n.opts.NodeID); d.Cause != "" {
+		return []finding.Finding{d.Finding(n.opts.NodeID)}
 	}
-	return []finding.Finding{d.Finding(n.opts.NodeID)}
+	if slow := n.reports.slowness.Load(); slow != nil {
+		return []finding.Finding{slow.UndemotedFinding(n.opts.NodeID)}
+	}
+	return nil
 }

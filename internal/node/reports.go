@@ -25,6 +25,7 @@ type reports struct {
 	stall    demotion.Meter // of how late a timer fires
 	traffic  traffic.Meter  // with peers and Kafka clients; that of other clients does not move with leaderships
 	stopping atomic.Bool
+	slowness atomic.Pointer[demotion.Demotion] // why this node's own judge finds it slow; nil if it does not
 
 	links map[int32]*linkMeters // only runReports uses it
 

@@ -242,8 +242,14 @@ func TestOperatorDemotesANode(t *testing.T) {
 		if demoted := c.demoted(2); len(demoted) != 1 {
 			c.t.Errorf("%v are demoted", demoted)
 		}
+		if problems := fmt.Sprint(c.status(2).Problems); !strings.Contains(problems, "its disk is slow") {
+			c.t.Errorf("the problems do not name the slow disk: %s", problems)
+		}
 		c.heal()
 		c.pass(time.Minute)
+		if status := c.status(2); !status.Well {
+			c.t.Errorf("after the disk has recovered, the problems are %v", status.Problems)
+		}
 
 		demote(3, true)
 		check, err := admin.CheckStop(c.t.Context(), c.operator(2), 2)
@@ -259,6 +265,17 @@ func TestOperatorDemotesANode(t *testing.T) {
 		c.pass(time.Minute)
 		if leader := c.leaderOf("events"); leader != 1 {
 			c.t.Errorf("node %d leads after the demotion has ended", leader)
+		}
+	})
+}
+
+func TestUndoDoesNotClaimToEndAnAutomaticDemotion(t *testing.T) {
+	withHealthyCluster(t, func(c amqpCluster) {
+		c.Node(3).disk.Slow(500 * time.Millisecond)
+		c.pass(demotesWithin)
+		d, err := admin.Demote(c.t.Context(), c.operator(2), 3, false, func(int) {})
+		if err == nil || !strings.Contains(err.Error(), "its disk is slow") {
+			c.t.Errorf("the result is %+v, %v", d, err)
 		}
 	})
 }

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -154,10 +155,10 @@ func (s *state) nextMove(sources, targets []int, blocked map[[2]int]bool) (a, b,
 }
 
 // choose picks the partition of which a replica goes from node a to node b, or −1 if there is
-// none. It prefers the topic of which a has most and b fewest. Among equal topics it takes queues
-// and other topics in proportion, because a queue is busy even while it is empty. Among the topic's
-// partitions it prefers one whose preferred leader b should become, or a should stay. Among those it
-// takes the smallest.
+// none. It prefers the topic of which a has most and b fewest. Among equal topics it takes oversized
+// ones last, and queues and other topics in proportion, because a queue is busy even while it is empty.
+// Among the topic's partitions it prefers one whose preferred leader b should become, or a should stay.
+// Among those it takes the smallest.
 func (s *state) choose(a, b int) int {
 	queues := s.queues[a] - s.queues[b]
 	others := s.replicas[a] - s.replicas[b] - queues
@@ -170,6 +171,9 @@ func (s *state) choose(a, b int) int {
 		ofKind := others
 		if topic.isQueue {
 			ofKind = queues
+		}
+		if topic.isOversized {
+			ofKind = math.MinInt
 		}
 		if best >= 0 && (more < bestMore || more == bestMore && ofKind <= bestOfKind) {
 			continue

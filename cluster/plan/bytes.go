@@ -135,7 +135,11 @@ func (e *exchanger) exchange(a, b int, mean int64, keepTopics bool) (changed boo
 	slices.SortStableFunc(small, func(x, y int) int {
 		return cmp.Or(cmp.Compare(e.parts[x].Bytes, e.parts[y].Bytes), cmp.Compare(e.newTo(x, a), e.newTo(y, a)))
 	})
+	least := e.smallestThatMatters(a)
 	for _, large := range e.movable(a, b) {
+		if e.parts[large].Bytes < least {
+			break
+		}
 		back, found := e.counterweight(large, small, a, b, keepTopics)
 		if !found {
 			continue
@@ -151,6 +155,19 @@ func (e *exchanger) exchange(a, b int, mean int64, keepTopics bool) (changed boo
 		}
 	}
 	return changed
+}
+
+// smallestThatMatters returns the size below which all replicas of node n together are too small to close an uneven
+// gap. Without that limit, a node with one huge partition would give up all its queues, which are small but busy, and
+// exchange its nearly empty replicas again whenever they have grown a little.
+func (e *exchanger) smallestThatMatters(n int) int64 {
+	rest := e.bytes[n] / (2 * e.within)
+	for _, part := range slices.Backward(e.largestFirst(n)) {
+		if rest -= e.parts[part].Bytes; rest < 0 {
+			return e.parts[part].Bytes
+		}
+	}
+	return 0
 }
 
 // newTo is 1 if node n would have to copy the partition, and otherwise 0.

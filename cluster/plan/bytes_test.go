@@ -240,6 +240,32 @@ func TestNewNodesGetTheirShareOfQueues(t *testing.T) {
 	}
 }
 
+// No plan can even out a partition that is larger than all others together, so trying must not cost anything.
+func TestOneLargePartitionStaysAndLeavesQueuesSpread(t *testing.T) {
+	for large := range 13 {
+		sizes := slices.Repeat([]int64{mib}, 13)
+		sizes[large] = 4000 * mib
+		l := queueCluster(3, 6, sizes)
+		moves, _ := addThree(l)
+		for _, m := range moves {
+			if m.Bytes > mib && len(m.Added()) > 0 {
+				t.Errorf("jobs%d: the large partition is copied: %v", large, m)
+			}
+		}
+		l = afterAll(t, l, addThree)
+		for at := range l.Partitions {
+			l.Partitions[at].Bytes += int64(at) << 10
+		}
+		if again, _ := Rebalance(l); copies(again) > 0 {
+			t.Errorf("jobs%d: after a few more records, a rebalance copies %d replicas", large, copies(again))
+		}
+		l.Partitions = slices.DeleteFunc(l.Partitions, func(p Partition) bool { return p.State == nil })
+		if replicas, leaders := l.counts(usable); uneven(replicas) > 2 || uneven(leaders) > 1 {
+			t.Errorf("jobs%d: the nodes have %v queues, and lead %v", large, replicas, leaders)
+		}
+	}
+}
+
 func TestQueuesReturnToTheLeaderOfTheirState(t *testing.T) {
 	longtest.Check(t, func(t *rapid.T) {
 		queues := 3 * rapid.IntRange(1, 8).Draw(t, "queues for each node")

@@ -21,7 +21,7 @@
 //     their replicas, so they only prefer a node that has the capacity.
 //   - Replicas are spread evenly first: one node has at most one more than another, if racks,
 //     disks and the nodes' state allow it. Then nodes whose bytes differ by more than a tenth
-//     exchange large replicas for small ones.
+//     exchange large replicas for small ones. Replicas that are too small to close that gap stay.
 //   - Preferred leaders come last. In this order, the planner spreads all leaders, each topic's
 //     leaders and the leaders of queues, and gives a queue the leader of its state.
 //   - Another order of the same replicas is a move too. It changes who leads, and

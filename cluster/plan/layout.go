@@ -92,6 +92,9 @@ type state struct {
 type topic struct {
 	name    string
 	isQueue bool
+	// isOversized says that one of its partitions alone is more than a node's share of the bytes. Moving that
+	// partition is the largest copy, and only makes another node the fullest.
+	isOversized bool
 }
 
 func newState(l Layout) (*state, error) {
@@ -100,7 +103,7 @@ func newState(l Layout) (*state, error) {
 	slices.SortFunc(s.parts, comparePartitions)
 	for at, p := range s.parts {
 		if at == 0 || s.parts[at-1].Topic != p.Topic {
-			s.topicList = append(s.topicList, topic{p.Topic, p.State != nil})
+			s.topicList = append(s.topicList, topic{name: p.Topic, isQueue: p.State != nil})
 		}
 		s.topicOf = append(s.topicOf, len(s.topicList)-1)
 	}
@@ -128,7 +131,21 @@ func newState(l Layout) (*state, error) {
 		s.count(number, 1)
 	}
 	copy(s.peak, s.bytes)
+	s.findOversized()
 	return s, nil
+}
+
+func (s *state) findOversized() {
+	var total int64
+	for _, bytes := range s.bytes {
+		total += bytes
+	}
+	share := max(total/int64(max(len(s.usable()), 1)), negligibleBytes)
+	for part, p := range s.parts {
+		if p.Bytes > share {
+			s.topicList[s.topicOf[part]].isOversized = true
+		}
+	}
 }
 
 // moves are the differences to the layout.

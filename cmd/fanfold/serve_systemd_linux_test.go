@@ -112,6 +112,8 @@ func TestSystemdShowsThatANodeIsOutOfService(t *testing.T) {
 	second.launch()
 	third.start()
 	await("STATUS=serving clients")
+	useBrokers(t, third.address)
+	awaitStatus(t, exitOK, "voters 1,2,3\n") // until then, the first node is a majority by itself
 	second.Kill()
 	third.Kill()
 	await("STATUS=out of service: ")

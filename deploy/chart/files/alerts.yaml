@@ -146,7 +146,7 @@ groups:
           description: "Its log lists the files. Check the disk."
 
       - alert: FanfoldNodeProblem
-        expr: fanfold_findings{job="fanfold", severity="problem", source!="tiered_storage"} > 0
+        expr: fanfold_findings{job="fanfold", severity="problem", source!~"tiered_storage|demotion"} > 0
         for: 5m
         labels: {severity: page}
         annotations:
@@ -170,12 +170,16 @@ groups:
           description: "Compacted topics grow. The node's log shows why a compaction failed."
 
       - alert: FanfoldNodeSlow
-        expr: max by (job, cluster, namespace) (fanfold_node_slack_seconds{job="fanfold"}) >= 3
+        expr: |
+          max by (job, cluster, namespace) (
+            fanfold_node_slack_seconds{job="fanfold"} >= 3
+            or fanfold_findings{job="fanfold", source="demotion", severity=~"problem|warning"} > 0
+          )
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "A node responds to the other nodes at least a second late"
-          description: "It has too little CPU, or a bad network: fanfold cluster status shows which node."
+          summary: "A node is slow, or keeps failing"
+          description: "Check its disk, CPU and network. fanfold cluster status shows the node and the cause."
 
       - alert: FanfoldNodesSuspectEachOther
         expr: sum by (job, cluster, namespace) (increase(fanfold_node_suspicions_total{job="fanfold"}[15m])) > 20

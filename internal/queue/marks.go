@@ -7,6 +7,7 @@ import (
 
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/configs"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/node"
 	"github.com/fanfold/fanfold/internal/queue/catalog"
 	"github.com/fanfold/fanfold/internal/queue/sharehub"
@@ -17,6 +18,9 @@ const (
 	// with configs are near their limit.
 	sweepMarksEvery = time.Hour
 	checkMarksEvery = time.Second
+
+	// askRecordsWithin is how long a topic without a leader can delay that check.
+	askRecordsWithin = 2 * time.Second
 )
 
 // sweepMarks ends the marks of deleted queues, while this node is the first coordinator of groups.
@@ -34,7 +38,7 @@ func (s *Service) sweepMarks() {
 			continue
 		}
 		swept = time.Now()
-		sweep := catalog.Sweep{Now: s.host.Clock().Timestamp(), Most: catalog.MostMarks, Retention: s.retentionOf}
+		sweep := catalog.Sweep{Now: s.host.Clock().Timestamp(), Most: catalog.MostMarks, Retention: s.retentionOf, IsEmptyBefore: s.isEmptyBefore}
 		for _, plan := range sweep.Plans(image) {
 			if err := s.proposeSweep(plan); err != nil {
 				s.host.Log.Debug("some marks of deleted queues stay until the next check", "error", err)
@@ -58,6 +62,14 @@ func (s *Service) retentionOf(t *cluster.Topic) (time.Duration, bool) {
 	c, err := configs.EffectiveTopic(s.node.Configs(), node.TopicConfigs(t))
 	isLimited := err == nil && c.CleanupDelete && c.RetentionMillis >= 0 && c.RetentionMillis < math.MaxInt64/int64(time.Millisecond)
 	return time.Duration(c.RetentionMillis) * time.Millisecond, isLimited && s.host.Clock().MayDelete()
+}
+
+// isEmptyBefore is catalog.Sweep.IsEmptyBefore.
+func (s *Service) isEmptyBefore(t *cluster.Topic, before time.Time) bool {
+	ctx, cancel := context.WithTimeout(s.host.UntilStop(), askRecordsWithin)
+	defer cancel()
+	_, records, err := s.Offsets(ctx, t, queuewire.Position{Kind: queuewire.AtTime, N: before.UnixMilli()})
+	return err == nil && records == 0
 }
 
 // isDeleted reports whether the metadata has no such queue.

@@ -43,6 +43,9 @@ type Sweep struct {
 	Most int
 	// Retention returns how long a topic keeps its records, or false if there is no such limit.
 	Retention func(*cluster.Topic) (time.Duration, bool)
+	// IsEmptyBefore reports whether a topic is known to have no records from before a time. Records outlast their
+	// retention while another queue has not finished them, and while the cluster is on hold.
+	IsEmptyBefore func(*cluster.Topic, time.Time) bool
 }
 
 // Plans returns the commands that drop expired marks and the oldest ones above the limit, and that give new marks their time.
@@ -90,7 +93,7 @@ func CountConfigured(image *cluster.Image) (count int) {
 
 // find returns the marks, and the changes that store the current time in those that have none.
 func (s Sweep) find(image *cluster.Image) (all []*groupMarks, stamps []cluster.DefinitionChange) {
-	byGroup := map[string]*groupMarks{}
+	byGroup, isEmpty := map[string]*groupMarks{}, map[*cluster.Topic]bool{}
 	for group, configs := range image.AllGroupConfigs() {
 		if len(configs) == 1 && configs[setting.Reset] == setting.ResetDeleted && !HasQueues(image, group) {
 			byGroup[group] = &groupMarks{group: group}
@@ -109,20 +112,28 @@ func (s Sweep) find(image *cluster.Image) (all []*groupMarks, stamps []cluster.D
 			now := strconv.FormatInt(s.Now.UnixMilli(), 10)
 			stamps = append(stamps, cluster.DefinitionChange{Key: key, Value: now, Owners: d.Owners, Checked: true, Version: d.Version})
 		}
-		marks.expired = (marks.expired || len(marks.keys) == 0) && err == nil && s.hasExpired(image.Topic(topic), time.UnixMilli(millis))
+		marks.expired = (marks.expired || len(marks.keys) == 0) && err == nil && s.hasExpired(image.Topic(topic), time.UnixMilli(millis), isEmpty)
 		marks.keys = append(marks.keys, key)
 		marks.newest = max(marks.newest, millis)
 	}
 	return slices.Collect(maps.Values(byGroup)), stamps
 }
 
-func (s Sweep) hasExpired(t *cluster.Topic, marked time.Time) bool {
+// hasExpired reports whether a mark is old enough, and the jobs that it protects are gone. isEmpty caches the
+// results of IsEmptyBefore, so that each topic is asked once.
+func (s Sweep) hasExpired(t *cluster.Topic, marked time.Time, isEmpty map[*cluster.Topic]bool) bool {
 	age := s.Now.Sub(marked)
 	if t == nil || age < markGrace {
 		return false
 	}
 	retention, isLimited := s.Retention(t)
-	return isLimited && age-markGrace >= retention
+	if !isLimited || age-markGrace < retention {
+		return false
+	}
+	if _, asked := isEmpty[t]; !asked {
+		isEmpty[t] = s.IsEmptyBefore(t, s.Now.Add(-markGrace).Add(-retention))
+	}
+	return isEmpty[t]
 }
 
 func (p *Plan) dropMarks(marks *groupMarks) {

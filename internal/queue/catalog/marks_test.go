@@ -22,7 +22,8 @@ type markedCluster struct {
 func newMarkedCluster(t *testing.T, most int) *markedCluster {
 	image := upgraded("week always", nil).With(&cluster.QueuesBackfilled{}).With(&cluster.RaiseFeatureLevel{Level: markTimesLevel})
 	retention := func(t *cluster.Topic) (time.Duration, bool) { return 7 * day, t.Name == "week" }
-	return &markedCluster{t, image, Sweep{Now: time.UnixMilli(1e12), Most: most, Retention: retention}}
+	isEmpty := func(*cluster.Topic, time.Time) bool { return true }
+	return &markedCluster{t, image, Sweep{Now: time.UnixMilli(1e12), Most: most, Retention: retention, IsEmptyBefore: isEmpty}}
 }
 
 func (c *markedCluster) apply(p *Plan) {

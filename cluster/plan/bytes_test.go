@@ -303,6 +303,17 @@ func TestSmallDifferencesMoveNothing(t *testing.T) {
 	}
 }
 
+// One large partition keeps the nodes uneven for good, while the small ones change with each job.
+func TestTinyReplicasDoNotMoveBecauseOfALargeOne(t *testing.T) {
+	l := afterAll(t, queueCluster(4, 4, []int64{1000 * mib, 0, 0, 0, 0, 0, 0, 0}), Rebalance)
+	for at := range l.Partitions {
+		l.Partitions[at].Bytes += int64(at) * mib / 10
+	}
+	if moves, _ := Rebalance(l); moves != nil {
+		t.Errorf("a second run moves %v", moves)
+	}
+}
+
 func TestUnknownSizesAreNotTakenForEmpty(t *testing.T) {
 	l := single([]int64{100, 100}, []int64{0, 0})
 	l.Nodes[1].Capacity = 0

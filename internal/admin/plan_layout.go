@@ -10,7 +10,7 @@ import (
 	"github.com/fanfold/fanfold/cluster"
 	"github.com/fanfold/fanfold/cluster/plan"
 	"github.com/fanfold/fanfold/internal/finding"
-	"github.com/fanfold/fanfold/internal/formats/setting"
+	"github.com/fanfold/fanfold/internal/formats/queuewire"
 	"github.com/fanfold/fanfold/internal/keyhash"
 )
 
@@ -53,29 +53,44 @@ func (v *Cluster) stateOf(p TopicPartition) *plan.Partition {
 }
 
 // gatherQueues asks which topics hold the jobs of queues. Dead-letter topics are left out, because they are mostly idle.
-// It returns a note if the brokers do not respond, because the plan is then valid but spreads the queues less well.
+// It returns a note if it cannot find out, because the plan is then valid but spreads the queues less well.
 func (v *Cluster) gatherQueues(ctx context.Context, c *Client) (notes []string) {
 	if v.levels == nil || !v.topics.Has(shareStateTopic) { // Apache Kafka would have to describe every group
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
-	queues, err := IndexQueues(ctx, c)
+	groups, hidden, err := groupsOfJobs(ctx, c)
 	if err != nil {
 		return []string{"The plan treats queues like other topics, because they could not be listed: " + RootCause(err)}
 	}
-	v.queueGroups = map[string]string{}
-	for _, q := range queues {
-		if _, has := v.queueGroups[q.Topic]; !has {
-			v.queueGroups[q.Topic] = q.Group
-		}
-	}
-	for _, q := range queues {
-		if q.AllConfigs.Value(setting.DeadLettersTo) != setting.ToQueue {
-			delete(v.queueGroups, q.AllConfigs.DeadTopic())
-		}
+	if v.queueGroups = groups; hidden {
+		return []string{"The plan may spread queues unevenly, because you may not describe all of them. An administrator can allow that with: " +
+			"fanfold acl add USER describe topic '*' && fanfold acl add USER describe group '*'"}
 	}
 	return nil
+}
+
+// groupsOfJobs returns the group of the first queue on each topic, and whether ACLs hide some queues.
+func groupsOfJobs(ctx context.Context, c *Client) (groups map[string]string, hidden bool, _ error) {
+	groups = map[string]string{}
+	for l := (queuewire.List{}); ; {
+		a, err := c.call(ctx, Queue{}, queuewire.Call{List: &l})
+		if a == nil || err != nil {
+			return nil, false, err
+		}
+		hidden = hidden || a.Page.Hidden
+		for i := range a.Page.Queues {
+			q := &a.Page.Queues[i]
+			if _, has := groups[q.Topic]; !has && !q.DeadLetters {
+				groups[q.Topic] = q.Group
+			}
+			l.After = q.Queue
+		}
+		if !a.Page.More || len(a.Page.Queues) == 0 {
+			return groups, hidden, nil
+		}
+	}
 }
 
 // noteDisks explains why a plan that balances leaves some nodes uneven.

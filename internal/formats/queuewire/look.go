@@ -52,6 +52,8 @@ const MaxPage = 1000
 type Page struct {
 	Queues []Described `json:"queues"`
 	More   bool        `json:"more,omitempty"`
+	// Hidden says that the page leaves out queues that the user may not describe. Brokers before 0.9 do not set it.
+	Hidden bool `json:"hidden,omitempty"`
 }
 
 // Described is a queue with the details that were asked for.

@@ -115,6 +115,8 @@ func (s *Service) List(ctx context.Context, c Caller, l queuewire.List) (page qu
 			if l.Topic != "" && s.May(c, Need{OpDescribe, Queue{Topic: l.Topic}}) {
 				return page, refusal(kerr.GroupAuthorizationFailed, "", "a share group that you may not describe works on topic %s", l.Topic)
 			}
+			// A user who may describe the cluster sees the names of all topics and groups anyway.
+			page.Hidden = page.Hidden || s.May(c, Need{Op: queue.OpDescribeCluster})
 			continue
 		}
 		if page.More = len(entries) == l.Most; page.More {

@@ -90,4 +90,7 @@ var hiddenClusterRows = []row{
 	{"cluster verbs", "describe,alter cluster", all(spread, well), steps{
 		asForAdmin("cluster status"), asForAdmin("cluster add 3"), asForAdmin("cluster rebalance"), asForAdmin("cluster decommission 3"),
 	}},
+	{"plan with hidden queues", "describe,alter cluster", all(queue, publish, ready("@", 1), spread, well), steps{
+		command("cluster rebalance", "may spread queues unevenly"), asAdmin(command("cluster rebalance", "!unevenly")),
+	}},
 }

@@ -50,9 +50,28 @@ var nodeFaults = []nodeFault{
 			return err
 		}
 		// Only a change of the metadata writes to the store.
-		_, err := c.run(othersThan(id)[:1], "topic", "create", fmt.Sprint("change-", id))
-		return err
+		return c.createQueueAt(othersThan(id)[0], fmt.Sprint("change-", id))
 	}},
+}
+
+// createQueueAt creates a queue through one node. The command line could send that request to any node.
+func (c *securedNodes) createQueueAt(id int32, name string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), programTime)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+c.address(id, httpPort)+"/v1/queues/"+name, strings.NewReader("{}"))
+	if err != nil {
+		return err
+	}
+	req.SetBasicAuth("admin", c.password)
+	resp, err := c.transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode >= http.StatusMultipleChoices {
+		return fmt.Errorf("create queue %s: %s", name, resp.Status)
+	}
+	return nil
 }
 
 // cutOff breaks or repairs the links between a node and the others.

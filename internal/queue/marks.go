@@ -72,9 +72,9 @@ func (s *Service) isEmptyBefore(t *cluster.Topic, before time.Time) bool {
 	return err == nil && records == 0
 }
 
-// isDeleted reports whether the metadata has no such queue.
+// isDeleted reports whether a queue or its topic was deleted.
 func (s *Service) isDeleted(q sharehub.Queue) bool {
 	image := s.node.Image()
 	t := image.TopicByID(q.Topic)
-	return t == nil || image.QueuesComplete() && image.Queue(cluster.QueueKey{Topic: t.Name, Group: q.Group}) == nil
+	return t == nil || catalog.WasDeleted(image, queuewire.Queue{Topic: t.Name, Group: q.Group})
 }

@@ -5,6 +5,8 @@ package simtest
 import (
 	"context"
 	"errors"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,5 +54,29 @@ func TestDeletionIsRememberedWhileItsJobsAreStored(t *testing.T) {
 			t.Errorf("declaring the queue whose old jobs are still stored: %v", err)
 		}
 		must(admin.CreateQueue(ctx, later, queuewire.Spec{Queue: removed, KeepDeleted: true}))
+	})
+}
+
+func TestMetricsOfADeletedQueueEndWithIt(t *testing.T) {
+	withHealthy(t, Config{Seed: 1, Nodes: 1, AMQP: true, HTTP: true, Metrics: true}, func(c amqpCluster) {
+		series := func() (count int) {
+			families, err := c.Node(1).Metrics().Gather()
+			c.must(err)
+			for _, family := range families {
+				count += strings.Count(family.String(), `"one-pod"`)
+			}
+			return count
+		}
+		c.callHTTP(1, http.MethodPut, "/v1/queues/jobs?group=one-pod", "{}")
+		c.wantPublish(1, "jobs")
+		c.callHTTP(1, http.MethodPost, "/v1/queues/jobs/take?group=one-pod&wait=1s", "")
+		if series() == 0 {
+			c.t.Fatal("the queue has no metrics")
+		}
+		c.callHTTP(1, http.MethodDelete, "/v1/queues/jobs?group=one-pod", "")
+		c.pass(time.Minute)
+		if left := series(); left > 0 {
+			c.t.Errorf("%d series are left", left)
+		}
 	})
 }

@@ -250,6 +250,26 @@ func TestRebalanceMovesBytesOffAFullDisk(t *testing.T) {
 	s.nodes[2].free = 12 << 30
 	s.Unlock()
 	want(t, succeed(t, "", "cluster", "rebalance"), "The disk of node 1 stays full", "No replica has to move.\n")
+	s.Lock()
+	s.nodes[1].rack, s.nodes[2].rack = "a", "b"
+	s.Unlock()
+	want(t, succeed(t, "", "cluster", "rebalance"), "add a node in rack a,")
+}
+
+func TestDecommissionDoesNotFillADisk(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 2)
+	s.topic("orders", 10<<30, []int32{2})
+	s.nodes[1].free = 12 << 30 // of 100 GiB
+	fail(t, exitFailed, "the disk of node 1 would be full", "", "cluster", "decommission", "2", "--execute")
+}
+
+func TestLongPlanShowsItsLargestMoves(t *testing.T) {
+	t.Parallel()
+	s := newScripted(t, 2)
+	s.topic("clicks", 100, slices.Repeat([][]int32{{2}}, shownMoves)...)
+	s.topic("orders", 1<<30, []int32{2})
+	want(t, succeed(t, "", "cluster", "decommission", "2"), "\norders ", "and 1 more")
 }
 
 func TestRebalanceDoesNotTakeASilentNodeForEmpty(t *testing.T) {

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/fanfold/fanfold/internal/admin"
@@ -79,7 +81,13 @@ func (a *app) writePlan(plan *admin.Plan, execute bool) error {
 
 func (a *app) writeMoves(out *strings.Builder, plan *admin.Plan) error {
 	t := a.newTable(table.Left("TOPIC"), table.Right("PARTITION"), table.Left("FROM"), table.Left("TO"), table.Right("TO COPY"))
-	for _, m := range plan.Moves[:min(len(plan.Moves), shownMoves)] {
+	moves := slices.Clone(plan.Moves)
+	if len(moves) > shownMoves { // the largest, because the almost empty partitions of internal topics would fill the table
+		slices.SortStableFunc(moves, func(x, y admin.PlannedMove) int {
+			return cmp.Compare(*cmp.Or(y.Bytes, new(int64)), *cmp.Or(x.Bytes, new(int64)))
+		})
+	}
+	for _, m := range moves[:min(len(moves), shownMoves)] {
 		t.Row(m.Topic, m.Partition, admin.JoinIDs(m.From), admin.JoinIDs(m.To), sizeText(m.Bytes))
 	}
 	if err := t.Write(out); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/fanfold/fanfold/internal/finding"
 	"github.com/fanfold/fanfold/internal/text/units"
 )
 
@@ -60,7 +61,8 @@ func (plan *Plan) Copies() (replicas int, bytes int64) {
 
 // CheckRoom returns an error if a node's disk has no room for the plan. It adds a tenth for
 // what is written meanwhile. Replicas that a node loses do not count as room, because they
-// are removed only after everything has arrived.
+// are removed only after everything has arrived. A plan that removes a node must not leave a
+// disk full either, because the copies would wait for space and the node would never leave.
 func (plan *Plan) CheckRoom() error {
 	comes := map[int32]int64{}
 	for _, m := range plan.Moves {
@@ -78,9 +80,14 @@ func (plan *Plan) CheckRoom() error {
 		}
 	}
 	for _, n := range plan.view.nodes {
-		if n.Free != nil && comes[n.ID]+comes[n.ID]/10 > *n.Free {
+		switch bytes := comes[n.ID]; {
+		case n.Free == nil || bytes == 0:
+		case bytes+bytes/10 > *n.Free:
 			return fmt.Errorf("node %d would get %s, and has %s free: free up disk space there, or move fewer partitions at a time with: fanfold cluster reassign",
-				n.ID, units.FormatBytes(comes[n.ID]), units.FormatBytes(*n.Free))
+				n.ID, units.FormatBytes(bytes), units.FormatBytes(*n.Free))
+		case len(plan.leaving) > 0 && bytes > finding.BytesUntilFull(*n.Disk, *n.Free):
+			return fmt.Errorf("the disk of node %d would be full, because it would get %s and has %s free: free up disk space there, or first %s",
+				n.ID, units.FormatBytes(bytes), units.FormatBytes(*n.Free), n.addHint())
 		}
 	}
 	return nil

@@ -102,7 +102,15 @@ func (p *Plan) noteDisks() {
 		case capacity == 0:
 			p.About = append(p.About, fmt.Sprintf("Node %d did not report its sizes, so its bytes are not balanced.", n.ID))
 		case planned.BytesAfter >= capacity:
-			p.About = append(p.About, fmt.Sprintf("The disk of node %d stays full, because its replicas fit nowhere else, or other files fill it: add a node, enlarge the disk, or delete data.", n.ID))
+			p.About = append(p.About, fmt.Sprintf("The disk of node %d stays full, because its replicas fit nowhere else, or other files fill it: %s, enlarge the disk, or delete data.", n.ID, n.addHint()))
 		}
 	}
+}
+
+// addHint returns the advice to add a node that can take replicas from n. Only one in the same rack can take all of them.
+func (n *Node) addHint() string {
+	if n.Rack == "" {
+		return "add a node"
+	}
+	return "add a node in rack " + n.Rack
 }

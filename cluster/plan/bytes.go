@@ -190,13 +190,10 @@ func (e *exchanger) movable(from, to int) []int {
 func (e *exchanger) counterweight(large int, small []int, a, b int, keepTopics bool) (back int, found bool) {
 	p := &e.parts[large]
 	gap := e.bytes[a] - e.bytes[b]
-	// A gain must matter beside the gap, even if each replica of the node brought it. Otherwise a gap that one large
-	// partition keeps open would have each plan exchange whichever tiny replicas have grown since the last one.
-	least := gap / (evenWithin * int64(e.replicas[a]))
 	worthwhile := func(size int64) bool {
 		shifted := p.Bytes - size
 		gain := min(shifted, gap-shifted)
-		return gain > least && gain >= (p.Bytes+size)/copiedPerGain && e.fits(large, b, size)
+		return gain > 0 && gain >= (p.Bytes+size)/copiedPerGain && e.fits(large, b, size)
 	}
 	spreads := func(topic string, from, to int) bool { return len(e.topics[from][topic]) > len(e.topics[to][topic]) }
 	mayLeave := !keepTopics || spreads(p.Topic, a, b)

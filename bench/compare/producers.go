@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,7 +32,15 @@ const (
 const producerRound = 3 * time.Second
 
 // produceJava has Java's own client write with its defaults.
-func produceJava(t *turn) (measured, error) {
+func produceJava(t *turn) (measured, error) { return t.runJava() }
+
+// keyedJava has Java's own clients write and read records with keys. A rate of 0 is as fast as it goes.
+func keyedJava(rate int) func(t *turn) (measured, error) {
+	return func(t *turn) (measured, error) { return t.runJava(strconv.Itoa(rate)) }
+}
+
+// runJava runs one round of ProduceLoad.java.
+func (t *turn) runJava(args ...string) (measured, error) {
 	if t.producer.cmd != nil {
 		return t.runProducer(producerWarmup)
 	}
@@ -43,7 +52,8 @@ func produceJava(t *turn) (measured, error) {
 	if err := os.WriteFile(source, javaLoad, 0o644); err != nil {
 		return measured{}, err
 	}
-	if err := t.producer.start(kafka.java, "-Xmx512m", "-cp", filepath.Join(kafka.lib(), "*"), source); err != nil {
+	args = with([]string{"-Xmx512m", "-cp", filepath.Join(kafka.lib(), "*"), source}, args...)
+	if err := t.producer.start(kafka.java, args...); err != nil {
 		return measured{}, err
 	}
 	return t.runProducer(firstJavaWarmup)
@@ -167,6 +177,10 @@ func (t *turn) measureProducer(warmup time.Duration) (measured, error) {
 	}
 	m := measured{Values: sample{mbPerSecond: float64(r.Bytes) / r.Seconds / 1e6}, Verified: &bench.Sum{}}
 	s.into(m.Values, r.Bytes)
+	if r.EndToEnd != nil {
+		m.Values[p50] = r.EndToEnd.P50
+		m.Values[p99] = r.EndToEnd.P99
+	}
 	delete(m.Values, clientCores) // they are this process's
 	return m, errors.Join(s.err, p.read(m.Verified))
 }

@@ -81,7 +81,7 @@ var (
 )
 
 // workloads are all that there are.
-var workloads = slices.Concat(sustainedWorkloads, everydayWorkloads, singleWorkloads, queueWorkloads, httpWorkloads, sqsWorkloads, amqpWorkloads, clusterWorkloads, libraryWorkloads)
+var workloads = slices.Concat(sustainedWorkloads, everydayWorkloads, singleWorkloads, keyedWorkloads, queueWorkloads, httpWorkloads, sqsWorkloads, amqpWorkloads, clusterWorkloads, libraryWorkloads)
 
 // singleWorkloads use the topics of one node as streams.
 var singleWorkloads = []workload{

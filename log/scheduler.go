@@ -22,6 +22,9 @@ type SyncConfig struct {
 	// after a crash ([ReplayWAL]).
 	WALBytes int64
 
+	// WALGrows lets a file exceed WALBytes while many logs write to it and its disk has much free space.
+	WALGrows bool
+
 	// Observe, if not nil, is told of each sync: how long it took and for how
 	// many files it was. It must not block.
 	Observe func(d time.Duration, files int)

@@ -28,6 +28,13 @@ const (
 	// walPause is how long a write-ahead log is not used after it could not be written.
 	walPause = time.Second
 
+	// A checkpoint syncs every log that has records in a file. So that each of these syncs is worth its cost, a file
+	// may grow to walBytesPerLog for each such log, up to mostWALBytes (SyncConfig.WALGrows).
+	walBytesPerLog = 1 << 20
+	mostWALBytes   = 256 << 20
+	// walShareOfSpare is how many times larger than a grown file the spare space of its disk must be.
+	walShareOfSpare = 32
+
 	// keptRoundBytes limits the two buffers of rounds that are used again. Hundreds of busy logs fill megabytes in each round.
 	keptRoundBytes = 8 << 20
 )
@@ -83,7 +90,8 @@ type walFile struct {
 	vfs.File
 	salt      uint64
 	pos, size int64
-	broken    bool // a write or sync has failed, so it is not used again
+	most      int64 // the size to which it may grow for many logs
+	broken    bool  // a write or sync has failed, so it is not used again
 
 	// needed has the members with records here that may not be durable in their own files. It
 	// belongs to the writer, and to the checkpoint once the file is full.
@@ -158,12 +166,13 @@ func (w *wal) lead(r *walRound) {
 
 // write makes a round durable. The caller holds writing.
 func (w *wal) write(r *walRound) error {
-	if f := w.current; f != nil && f.pos+int64(len(r.buf)) > w.s.cfg.WALBytes {
-		if !w.retireForCheckpoint() {
+	if f := w.current; f != nil && f.pos+int64(len(r.buf)) > w.fullAt(f) {
+		if w.retireForCheckpoint() {
+			// The round takes the free file first. A quick checkpoint would replace it, and so remove it.
+			defer w.startCheckpoint()
+		} else if mayOverrun := f.most > w.s.cfg.WALBytes; !mayOverrun || f.pos+int64(len(r.buf)) > 2*w.fullAt(f) {
 			return errWALFull
 		}
-		// The round takes the free file first. A quick checkpoint would replace it, and so remove it.
-		defer w.startCheckpoint()
 	}
 	if w.current == nil {
 		if err := w.nextFile(); err != nil {
@@ -192,12 +201,26 @@ func (w *wal) write(r *walRound) error {
 	return nil
 }
 
+// fullAt returns the size at which the other file takes over. While that file's checkpoint still runs, a file that may
+// grow is overrun up to twice that size, because otherwise every log would sync its own file, and delay the checkpoint further.
+func (w *wal) fullAt(f *walFile) int64 {
+	return max(w.s.cfg.WALBytes, min(int64(len(f.needed))*walBytesPerLog, f.most))
+}
+
+// mostBytes returns walFile.most for a file that is used from now on.
+func (w *wal) mostBytes() int64 {
+	if !w.s.cfg.WALGrows {
+		return w.s.cfg.WALBytes
+	}
+	return max(w.s.cfg.WALBytes, min(mostWALBytes, w.reserve.Spare()/walShareOfSpare))
+}
+
 // grow writes zeros behind end, if the file ends before it.
 func (w *wal) grow(f *walFile, end int64) error {
 	if end <= f.size {
 		return nil
 	}
-	to := walLength(max(end, min(end+min(end, int64(len(zeros))-walLengthStep), w.s.cfg.WALBytes)))
+	to := walLength(max(end, min(end+min(end, int64(len(zeros))-walLengthStep), f.most)))
 	if err := w.reserve.takeFetched(to - f.size); err != nil {
 		return err
 	}
@@ -223,7 +246,8 @@ func (w *wal) nextFile() error {
 	f := w.mu.free
 	w.mu.free = nil
 	w.mu.Unlock()
-	if f != nil && !w.exists(f) {
+	most := w.mostBytes()
+	if f != nil && (!w.exists(f) || most < f.most && f.size > 2*most) { // a grown file returns its space if the disk fills up
 		w.remove(f)
 		f = nil
 	}
@@ -233,6 +257,7 @@ func (w *wal) nextFile() error {
 			return err
 		}
 	}
+	f.most = most
 	w.current = f
 	if w.timer == nil && !w.s.cfg.inline {
 		w.timer = time.AfterFunc(nextCheckpoint(), w.tick)

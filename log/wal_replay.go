@@ -17,6 +17,10 @@ import (
 // replaySyncs is how many logs are replayed at once.
 const replaySyncs = 16
 
+// replayPassBytes is about how much of a write-ahead log is in memory during its replay. A larger one is read several
+// times, each time for some of its logs.
+const replayPassBytes = 128 << 20
+
 // ReplayWAL writes the records of write-ahead logs into the logs that they belong to, durably, and
 // removes the write-ahead logs. root is what SyncConfig.Dir was. below is the name of the directory
 // in it that has all logs, none of which may be open. It returns how many logs had joined a
@@ -105,14 +109,31 @@ func replay(fsys vfs.FS, logs []markedLog) (err error) {
 		byWAL[l.walDir()] = append(byWAL[l.walDir()], l)
 	}
 	for dir, logs := range byWAL {
-		found, failure := readWALDir(fsys, dir, logs)
-		if failure == nil {
-			failures := wait.Each(logs, replaySyncs, func(l markedLog) error { return l.replayIfIntact(fsys, found) })
-			failure = errors.Join(slices.CompactFunc(failures, errors.Is)...) // many have the same damage
+		passes := 1 + int(walDirBytes(fsys, dir)/replayPassBytes)
+		for some := range slices.Chunk(logs, (len(logs)+passes-1)/passes) {
+			found, failure := readWALDir(fsys, dir, some)
+			if failure == nil {
+				failures := wait.Each(some, replaySyncs, func(l markedLog) error { return l.replayIfIntact(fsys, found) })
+				failure = errors.Join(slices.CompactFunc(failures, errors.Is)...) // many have the same damage
+			}
+			err = errors.Join(err, failure)
 		}
-		err = errors.Join(err, failure)
 	}
 	return err
+}
+
+// walDirBytes returns the size of the write-ahead log in dir. It ignores errors, which reading the files reports.
+func walDirBytes(fsys vfs.FS, dir string) (bytes int64) {
+	names, _ := fsys.List(dir)
+	for _, name := range names {
+		if !isWALFile(name) {
+			continue
+		}
+		if info, err := fsys.Stat(filepath.Join(dir, name)); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
 }
 
 // replayIfIntact replays the log's records, unless some may be lost. Then its files stay as they are.

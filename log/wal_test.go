@@ -53,14 +53,20 @@ type walRig struct {
 	s    *SyncScheduler
 	logs []*Log
 
+	reserve *DiskReserve // nil: the disk has no limit
+
 	held, failing atomic.Value // string; failing is like held, for writes and syncs that fail
 
 	before atomic.Pointer[func(crashfs.Op)] // if set, it is called before each call on the file system
 }
 
 func withWAL(t *testing.T, logs int, walBytes int64, test func(t *testing.T, r *walRig)) {
+	withWALConfig(t, logs, SyncConfig{WALBytes: walBytes}, nil, test)
+}
+
+func withWALConfig(t *testing.T, logs int, cfg SyncConfig, reserve *DiskReserve, test func(t *testing.T, r *walRig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &walRig{t: t, mem: crashfs.NewMem(crashfs.MemOptions{SectorBytes: 64})}
+		r := &walRig{t: t, mem: crashfs.NewMem(crashfs.MemOptions{SectorBytes: 64}), reserve: reserve}
 		has := func(op crashfs.Op, text *atomic.Value) bool {
 			s, _ := text.Load().(string)
 			return s != "" && strings.Contains(op.Path, s)
@@ -75,7 +81,9 @@ func withWAL(t *testing.T, logs int, walBytes int64, test func(t *testing.T, r *
 			}
 			return nil
 		}))
-		r.s = NewSyncScheduler(SyncConfig{FS: r.fsys, Dir: "/", WALBytes: walBytes})
+		cfg.FS = r.fsys
+		cfg.Dir = "/"
+		r.s = NewSyncScheduler(cfg)
 		for i := range logs {
 			r.logs = append(r.logs, r.open(i))
 			appendEach(t, r.logs[i], joinAfter+1, 10)
@@ -89,7 +97,7 @@ func withWAL(t *testing.T, logs int, walBytes int64, test func(t *testing.T, r *
 }
 
 func (r *walRig) open(i int) *Log {
-	return openOS(r.t, fmt.Sprint("/data/", i), Config{FS: r.fsys, Syncer: r.s})
+	return openOS(r.t, fmt.Sprint("/data/", i), Config{FS: r.fsys, Syncer: r.s, Reserve: r.reserve})
 }
 
 // checkPowerLoss checks that a loss of power now would keep all that the logs call durable.
@@ -194,6 +202,64 @@ func TestCheckpointThatHangs(t *testing.T) {
 		if files := walFiles(t, r.mem, "/"); len(files) != 2 {
 			t.Errorf("it has %v", files)
 		}
+		r.checkPowerLoss()
+		r.gate.Open()
+	})
+}
+
+// fill writes so many bytes to the logs in turn, in small writes, and returns how often their segments were synced.
+func (r *walRig) fill(bytes int) int64 {
+	const writeBytes = 30_000
+	var syncs atomic.Int64
+	count := func(op crashfs.Op) {
+		if op.Kind == crashfs.OpSync && strings.HasSuffix(op.Path, logSuffix) {
+			syncs.Add(1)
+		}
+	}
+	r.before.Store(&count)
+	for i := range bytes / writeBytes {
+		appendEach(r.t, r.logs[i%len(r.logs)], 1, writeBytes)
+		synctest.Wait()
+	}
+	return syncs.Load()
+}
+
+func TestWALGrowsWithItsLogsIfItMay(t *testing.T) {
+	const logs = 4
+	smallDisk := NewDiskReserve(func() (total, free int64, err error) { return 20 << 20, 10 << 20, nil })
+	for name, c := range map[string]struct {
+		grows           bool
+		reserve         *DiskReserve
+		wantCheckpoints bool
+	}{
+		"it may":            {grows: true},
+		"its size is set":   {wantCheckpoints: true},
+		"the disk is small": {grows: true, reserve: smallDisk, wantCheckpoints: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWALConfig(t, logs, SyncConfig{WALBytes: 200_000, WALGrows: c.grows}, c.reserve, func(t *testing.T, r *walRig) {
+				if syncs := r.fill((logs - 1) * walBytesPerLog); (syncs > 0) != c.wantCheckpoints {
+					t.Errorf("the segments were synced %d times", syncs)
+				}
+				r.checkPowerLoss()
+			})
+		})
+	}
+}
+
+func TestGrownWALIsOverrunWhileACheckpointHangs(t *testing.T) {
+	withWALConfig(t, 2, SyncConfig{WALBytes: 200_000, WALGrows: true}, nil, func(t *testing.T, r *walRig) {
+		r.held.Store("/data/0/")
+		all := r.logs
+		r.logs = all[1:]
+		r.fill(2*walBytesPerLog + 100_000) // the first file is full, and its checkpoint waits for log 0
+		if syncs := r.fill(walBytesPerLog * 3 / 2); syncs > 0 {
+			t.Errorf("the segment was synced %d times during the overrun", syncs)
+		}
+		if syncs := r.fill(walBytesPerLog); syncs == 0 {
+			t.Error("the file grows without a limit")
+		}
+		r.logs = all
 		r.checkPowerLoss()
 		r.gate.Open()
 	})

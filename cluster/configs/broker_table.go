@@ -95,7 +95,7 @@ var nodeDefinitions = []Definition{
 	{Name: "log.zero.fill.enable", Type: Boolean, Default: "true", Group: groupUpkeep, Own: true,
 		Doc: "Has no effect. The write-ahead log has replaced the zeros that partitions wrote ahead: see log.wal.bytes."},
 	{Name: "log.wal.bytes", Type: Long, Unit: Bytes, Default: "16777216", Valid: atLeast(0), Group: groupUpkeep, Own: true,
-		Doc: "Size of one of the two files of each disk's write-ahead log, through which small writes of all partitions share a sync. With 0 there is none: small writes reach the disk once and not twice, and each partition syncs its own files."},
+		Doc: "Size of one of the two files of each disk's write-ahead log, through which small writes of all partitions share a sync. Unless it is set, a file grows to 1MiB for each partition that writes to it, up to 256MiB. With 0 there is none: small writes reach the disk once and not twice, and each partition syncs its own files."},
 	{Name: "remote.log.storage.system.enable", Type: Boolean, Default: "false", Group: groupTiering,
 		Doc: "Kafka's switch for tiered storage. It need not be set: remote.storage.url turns it on."},
 	{Name: "remote.storage.url", Type: String, Default: "", Group: groupTiering, Own: true,

@@ -99,7 +99,8 @@ func (n *Node) startSyncer(ctx context.Context, walBytes int64) {
 			walBytes = 0
 		}
 	}
-	n.syncer = log.NewSyncScheduler(log.SyncConfig{FS: n.opts.FS, Dir: n.opts.DataDir, WALBytes: walBytes, Observe: n.stats.synced})
+	_, isFixed := n.opts.Static["log.wal.bytes"]
+	n.syncer = log.NewSyncScheduler(log.SyncConfig{FS: n.opts.FS, Dir: n.opts.DataDir, WALBytes: walBytes, WALGrows: !isFixed, Observe: n.stats.synced})
 }
 
 // stopSyncer empties the write-ahead logs, after all logs are closed. If that fails, nothing is

@@ -103,13 +103,15 @@ func mayHaveLogs(name string) bool { return name != "lost+found" && name[0] != '
 
 // replay writes the records of logs into their files, and removes their markers. If one log
 // fails, the others are still replayed.
-func replay(fsys vfs.FS, logs []markedLog) (err error) {
+func replay(fsys vfs.FS, logs []markedLog) error { return replayInPasses(fsys, logs, replayPassBytes) }
+
+func replayInPasses(fsys vfs.FS, logs []markedLog, passBytes int64) (err error) {
 	byWAL := map[string][]markedLog{}
 	for _, l := range logs {
 		byWAL[l.walDir()] = append(byWAL[l.walDir()], l)
 	}
 	for dir, logs := range byWAL {
-		passes := 1 + int(walDirBytes(fsys, dir)/replayPassBytes)
+		passes := 1 + int(walDirBytes(fsys, dir)/passBytes)
 		for some := range slices.Chunk(logs, (len(logs)+passes-1)/passes) {
 			found, failure := readWALDir(fsys, dir, some)
 			if failure == nil {

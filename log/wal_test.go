@@ -247,6 +247,26 @@ func TestWALGrowsWithItsLogsIfItMay(t *testing.T) {
 	}
 }
 
+func TestLargeWALIsReplayedInPasses(t *testing.T) {
+	withWAL(t, 5, 1<<20, func(t *testing.T, r *walRig) {
+		r.fill(600_000)
+		after := r.mem.CrashClone(crashfs.DropAll, nil)
+		var found walSearch
+		must(t, found.search(t.Context(), after, "/", walDepth, mayHaveLogs))
+		must(t, replayInPasses(after, found.logs, 250_000))
+		for _, path := range found.files {
+			must(t, after.Remove(path)) // otherwise Open would replay what is missing
+		}
+		for _, l := range r.logs {
+			replayed := openOS(t, l.dir, Config{FS: after})
+			if !bytes.Equal(readAll(t, replayed, 0, replayed.EndOffset()), readAll(t, l, 0, l.EndOffset())) {
+				t.Errorf("%s ends at offset %d or has other records", l.dir, replayed.EndOffset())
+			}
+			must(t, replayed.Close())
+		}
+	})
+}
+
 func TestGrownWALIsOverrunWhileACheckpointHangs(t *testing.T) {
 	withWALConfig(t, 2, SyncConfig{WALBytes: 200_000, WALGrows: true}, nil, func(t *testing.T, r *walRig) {
 		r.held.Store("/data/0/")

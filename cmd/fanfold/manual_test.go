@@ -44,6 +44,10 @@ var chapters = map[string]func(*manual){
 		succeed(m.t, "", "topic", "create", "payments")
 		begin(m.t, transactional(m.t, m.nodes[1].address, "payments-3"), "payments", "a payment", 1)
 	},
+	"Damaged files": func(m *manual) {
+		succeed(m.t, "", "queue", "create", "emails")
+		succeed(m.t, strings.Repeat("an email\n", 21), "produce", "emails", "--partition", "0")
+	},
 	"Quotas": func(m *manual) { m.aside("fanfold serve --data-dir limited") },
 	"Moving records to another cluster": func(m *manual) {
 		succeed(m.t, "", "topic", "delete", "orders", "--yes")

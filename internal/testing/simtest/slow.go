@@ -22,6 +22,19 @@ type Slowness struct {
 var Slownesses = []Slowness{
 	{"slow disk", "its disk is slow", func(_ context.Context, _ *Cluster, n *Node) { n.disk.Slow(500 * time.Millisecond) }},
 	{"thin link", "its network is slow", func(_ context.Context, c *Cluster, n *Node) { c.limit(n, 30_000) }},
+	{"late responses", "it responds slowly", func(_ context.Context, c *Cluster, n *Node) { c.delay(n, 150*time.Millisecond) }},
+	{"flapping", "repeatedly been unreachable", func(ctx context.Context, c *Cluster, n *Node) {
+		for ctx.Err() == nil {
+			c.isolate(n)
+			wait.For(ctx, 10*time.Second)
+			c.rejoin(n)
+			wait.For(ctx, 20*time.Second)
+		}
+	}},
+}
+
+// OneWaySlownesses lead to a demotion only under a load that fills the link in that direction. A Simulation's load may not.
+var OneWaySlownesses = []Slowness{
 	{"thin way out", "its network is slow", func(_ context.Context, c *Cluster, n *Node) {
 		for _, other := range c.nodes {
 			c.Net.Limit(n.host, other.host, 30_000)
@@ -30,15 +43,6 @@ var Slownesses = []Slowness{
 	{"thin way in", "its network is slow", func(_ context.Context, c *Cluster, n *Node) {
 		for _, other := range c.nodes {
 			c.Net.Limit(other.host, n.host, 30_000)
-		}
-	}},
-	{"late responses", "it responds slowly", func(_ context.Context, c *Cluster, n *Node) { c.delay(n, 150*time.Millisecond) }},
-	{"flapping", "repeatedly been unreachable", func(ctx context.Context, c *Cluster, n *Node) {
-		for ctx.Err() == nil {
-			c.isolate(n)
-			wait.For(ctx, 10*time.Second)
-			c.rejoin(n)
-			wait.For(ctx, 20*time.Second)
 		}
 	}},
 }

@@ -103,7 +103,7 @@ func (p *publishes) takeSlowest() time.Duration {
 
 func TestSlowNodeLeadsNothingUntilItRecovers(t *testing.T) {
 	seed := longtest.Seed(t)
-	for i, slowness := range Slownesses {
+	for i, slowness := range slices.Concat(Slownesses, OneWaySlownesses) {
 		leadsMetadata := (seed+uint64(i))%2 == 0
 		t.Run(slowness.Name, func(t *testing.T) {
 			t.Parallel()

@@ -171,6 +171,9 @@ func TestNamedFilesExist(t *testing.T) {
 		for text := range found(readText(t, document), "`([^`\n]+)`") {
 			for _, name := range strings.Fields(text) {
 				top, _, below := strings.Cut(name, "/")
+				if top == "fanfold-data" {
+					continue // it is not part of the repository, but the README's first command creates it there
+				}
 				if info, err := os.Stat(filepath.Join(repository, top)); !below || top == "" || strings.HasPrefix(top, ".") || err != nil || !info.IsDir() {
 					continue
 				}
